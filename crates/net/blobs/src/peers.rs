@@ -435,7 +435,10 @@ mod tests {
         let (second, other) = start(folder.path(), 2).await;
         second.connect(&PeerAddr::direct(first.entity_id(), first.local_addr())).await.unwrap();
         let (peers, peer) = (&storage.peers, second.node_id());
-        peers.find_nodes(&BlobHash([0; 32]), 2).await;
+        // Each node hears of the other one at a time of its own.
+        for own in [peers, &other.peers] {
+            own.node.until(|_| (own.nodes(&BlobHash([0; 32])).len() == 2).then_some(())).await;
+        }
         let silent = BlobError::Unreachable(String::new());
         peers.note_answer(peer, Instant::now(), Some(&silent));
         assert_eq!(other.blobs().usage().await.unwrap().len(), 2);

@@ -1,11 +1,14 @@
 //! `admin`: takes nodes out of service, and back.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
 use net_daemons::DaemonsError;
 use net_node::NodeId;
-use net_operators::{Apart, Command, Remaining};
+use net_operators::limits::MAX_MAINTENANCE;
+use net_operators::{Admin, Command, Remaining};
+use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
 
@@ -13,8 +16,13 @@ use crate::input::parse_time;
 use crate::operators::{Desk, Signer};
 use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
 
-const COLUMNS: &[Column] =
-    &[("NODE", "node"), ("STATE", "state"), ("UNTIL", "until"), ("STILL THERE", "remaining")];
+const COLUMNS: &[Column] = &[
+    ("NODE", "node"),
+    ("STATE", "state"),
+    ("CORDONED", "cordoned"),
+    ("UNTIL", "until"),
+    ("STILL THERE", "remaining"),
+];
 /// Time between two looks at a node that empties itself.
 const LOOK: Duration = Duration::from_secs(2);
 /// Time for the report of a node, after the time in which it is to be empty.
@@ -50,7 +58,7 @@ Examples:
 Returns once you can stop the node. Other nodes replace its replicas after the time of --for, not
 before, so that a repair copies no data. Fails if something stays on the node, and says what and why.")]
     EnterMaintenance(MaintenanceOptions),
-    /// Take a node back into service
+    /// End a maintenance. A cordon of the node stays
     #[command(after_help = "\
 Examples:
   net-mesh admin exit-maintenance --node db-2")]
@@ -74,11 +82,19 @@ pub struct DrainOptions {
 #[derive(Debug, Args)]
 pub struct MaintenanceOptions {
     /// Time until other nodes replace the replicas of the node, up to 30 days
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_time, default_value = "2h")]
+    #[arg(long = "for", value_name = "TIME", value_parser = |text: &str| parse_up_to(text, MAX_MAINTENANCE), default_value = "2h")]
     pub lasts: Duration,
     /// Time for daemons and leadership to move
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "5m")]
     pub drain_for: Duration,
+}
+
+/// A duration above zero, and up to a limit.
+pub(crate) fn parse_up_to(text: &str, most: Duration) -> Result<Duration, String> {
+    match parse_time(text)? {
+        time if time <= most => Ok(time),
+        _ => Err(format!("the time is too long. Use {} h at most", most.as_secs() / 3_600)),
+    }
 }
 
 pub(crate) fn millis(time: Duration) -> u64 {
@@ -105,12 +121,12 @@ pub async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {
-        let mut desk = Desk::open(mesh, signer).await?;
+        let mut desk = Desk::open(mesh, signer, printer).await?;
         if matches!(command, AdminCommand::Ls) {
             return ls(&desk, printer);
         }
         let id = match node {
-            Some(text) => subject(mesh, text).await?,
+            Some(text) => subject(mesh, &desk.admin(), text).await?,
             None => mesh.gate.node(),
         };
         administer(mesh, &mut desk, (id, node), command, printer).await
@@ -121,14 +137,40 @@ pub async fn run(
     }
 }
 
-/// The id of a node. One that is away can be named by its whole id.
-async fn subject(mesh: &Mesh, text: &str) -> Result<NodeId, Failure> {
-    match mesh.resolve(text).await {
-        Ok(found) => Ok(found.entity_id.node_id()),
-        Err(failure) if failure.exit == Exit::NotFound && text.len() == 16 => {
-            u64::from_str_radix(text, 16).map(NodeId).map_err(|_| failure)
-        }
-        Err(failure) => Err(failure),
+/// The id of a node. A node that is away can be named by its whole id, if the mesh remembers it.
+async fn subject(mesh: &Mesh, admin: &Admin, text: &str) -> Result<NodeId, Failure> {
+    let failure = match mesh.resolve(text).await {
+        Ok(found) => return Ok(found.entity_id.node_id()),
+        Err(failure) => failure,
+    };
+    let is_id = failure.exit == Exit::NotFound && text.len() == 16;
+    let Some(id) = u64::from_str_radix(text, 16).ok().filter(|_| is_id).map(NodeId) else {
+        return Err(failure);
+    };
+    if admin.cordons().contains(&id) || admin.maintenances().contains_key(&id) {
+        return Ok(id);
+    }
+    let (mut logs, _) = mesh.logs().list().await?;
+    logs.extend(mesh.logs().status(NAMES_LOG).await.map(|status| status.log));
+    let has_replica = logs.iter().any(|log| log.manifest.members().any(|member| member == id));
+    if has_replica { Ok(id) } else { Err(failure) }
+}
+
+/// Refuses to wait for moves that a freeze forbids.
+fn check_freeze(desk: &Desk<'_>, then: &str) -> Result<(), Failure> {
+    let Some(freeze) = desk.admin().conditions(now()).0.freeze else { return Ok(()) };
+    let message = format!(
+        "{freeze}. Nothing can leave the node. {then}. End the freeze with `net-mesh ice thaw`"
+    );
+    Err(Failure::new(Exit::Denied, message))
+}
+
+/// How a node takes part, in a word.
+fn state_of(admin: &Admin, node: NodeId) -> &'static str {
+    match (admin.maintenances().contains_key(&node), admin.cordons().contains(&node)) {
+        (true, _) => "maintenance",
+        (false, true) => "cordoned",
+        (false, false) => "in service",
     }
 }
 
@@ -154,17 +196,19 @@ async fn administer(
                 Command::ExitMaintenance { node }
             };
             desk.command(end, printer).await?;
+            let admin = desk.admin();
             // After a drain the node takes no daemons until it is told, or starts again.
-            if reach(mesh, id, name).await.is_ok() {
+            if !admin.cordons().contains(&id) && reach(mesh, id, name).await.is_ok() {
                 match mesh.daemons().resume(id).await {
                     // It takes daemons already.
                     Ok(()) | Err(DaemonsError::Invalid(_)) => {}
                     Err(error) => return Err(error.into()),
                 }
             }
-            done("in service")
+            done(state_of(&admin, id))
         }
         AdminCommand::Drain(options) => {
+            check_freeze(desk, "Nothing was changed")?;
             reach(mesh, id, name).await?;
             desk.command(Command::Cordon { node }, printer).await?;
             let left = mesh.daemons().drain(id, options.drain_for).await?;
@@ -181,15 +225,22 @@ async fn administer(
             let (for_ms, drain_ms) = (millis(options.lasts), millis(options.drain_for));
             let enter = Command::EnterMaintenance { node, for_ms, drain_ms };
             let is_there = reach(mesh, id, name).await.is_ok();
+            if is_there {
+                check_freeze(desk, "Nothing was changed")?;
+            }
             desk.command(enter, printer).await?;
             if is_there {
                 empty(mesh, desk, id, options, printer).await?;
             } else {
-                printer.note("the node is off. Others have taken over what it did");
+                printer.note(
+                    "the node does not answer, so it is not known whether it still runs daemons or leads logs. Check \
+                     with `daemon ls` and `log ls`",
+                );
             }
             let until = clock(UnixMillis(now().0.saturating_add(for_ms)));
             printer.record(&json!({
                 "node": id.to_string(), "state": "maintenance", "replicas_stay_until": until,
+                "confirmed_empty": is_there,
             }))
         }
         AdminCommand::Ls => Ok(()),
@@ -205,13 +256,9 @@ async fn reach(mesh: &Mesh, id: NodeId, name: Option<&str>) -> Result<(), Failur
 }
 
 /// What a node has said about what stays there, if it is in maintenance.
-fn remaining<'a>(desk: &'a Desk<'_>, node: NodeId) -> Result<Option<&'a [Remaining]>, Failure> {
-    match desk.admin().nodes().get(&node) {
-        Some(Apart::Maintenance { remaining, .. }) => Ok(remaining.as_deref()),
-        Some(Apart::Cordoned) | None => {
-            Err(Failure::other("another operator has ended the maintenance"))
-        }
-    }
+fn remaining(desk: &Desk<'_>, node: NodeId) -> Result<Option<Vec<Remaining>>, Failure> {
+    let found = desk.log.admin().maintenances().get(&node).map(|it| it.remaining.clone());
+    found.ok_or_else(|| Failure::other("another operator has ended the maintenance"))
 }
 
 fn listed(remaining: &[Remaining]) -> String {
@@ -236,17 +283,19 @@ async fn empty(
             let message = format!(
                 "these could not leave the node: {}. The node stays in maintenance. End that with: net-mesh admin \
                  exit-maintenance",
-                listed(remaining)
+                listed(&remaining)
             );
             return Err(Failure::new(Exit::Timeout, message));
         }
+        check_freeze(desk, "It stays in maintenance")?;
         if begun.elapsed() > options.drain_for + REPORT_TIME {
             let message = format!(
                 "the node {node} is in maintenance, and does not say whether it is empty. Check that it runs"
             );
             return Err(Failure::new(Exit::Timeout, message));
         }
-        if desk.log.next(LOOK).await?.is_some() {
+        if let Ok(entry) = tokio::time::timeout(LOOK, desk.log.next(None)).await {
+            entry?;
             continue;
         }
         let progress = progress(mesh, node).await;
@@ -267,24 +316,23 @@ async fn progress(mesh: &Mesh, node: NodeId) -> String {
 }
 
 fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
-    let now = now();
-    let row = |(node, apart): (&NodeId, &Apart)| -> Option<Value> {
-        let (state, until, remaining) = match apart {
-            Apart::Cordoned => ("cordoned", None, None),
-            Apart::Maintenance { until, .. } if *until <= now => return None,
-            Apart::Maintenance { until, remaining: None, .. } => {
-                ("entering maintenance", Some(*until), None)
-            }
-            Apart::Maintenance { until, remaining: Some(remaining), .. } => {
-                ("maintenance", Some(*until), Some(listed(remaining)))
-            }
+    let admin = desk.admin();
+    let row = |node: &NodeId| {
+        let maintenance = admin.maintenances().get(node);
+        let state = match maintenance {
+            Some(it) if it.remaining.is_none() => "entering maintenance",
+            Some(_) | None => state_of(&admin, *node),
         };
-        let remaining = remaining.filter(|text| !text.is_empty());
-        let until = until.map(clock);
-        let node = node.to_string();
-        Some(json!({ "node": node, "state": state, "until": until, "remaining": remaining }))
+        let remaining = maintenance.and_then(|it| it.remaining.as_deref());
+        json!({
+            "node": node.to_string(), "state": state, "cordoned": admin.cordons().contains(node),
+            "until": maintenance.map(|it| clock(it.until)),
+            "remaining": remaining.map(listed).filter(|text| !text.is_empty()),
+        })
     };
-    let rows: Value = desk.admin().nodes().iter().filter_map(row).collect();
+    let nodes: BTreeSet<&NodeId> =
+        admin.cordons().iter().chain(admin.maintenances().keys()).collect();
+    let rows: Value = nodes.into_iter().map(row).collect();
     if rows.as_array().is_some_and(Vec::is_empty) {
         printer.note("all nodes are in service. To repair one, use `admin enter-maintenance`");
     }

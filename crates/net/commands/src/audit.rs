@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
-use net_operators::{AdminLog, Applied, Author, Command, Verdict};
+use net_operators::{AdminLog, Applied, Author, Command, Notes, Verdict};
+use net_redex::{ADMIN_LOG, NOTES_LOG};
+use net_types::visible;
 use serde_json::{Value, json};
 
 use crate::admin::clock;
+use crate::operators::unavailable;
 use crate::{Failure, Mesh, Printer, followed_enough};
-
-/// Time between two looks whether the reader has gone.
-const LOOK: Duration = Duration::from_secs(60);
 
 /// What `audit` takes.
 #[derive(Debug, Args)]
@@ -28,12 +28,27 @@ fn minutes(ms: u64) -> String {
     humantime::format_duration(Duration::from_secs(ms / 1_000)).to_string()
 }
 
-/// A command in words that follow "wants to".
+/// Escapes text of others, so that it can neither begin a line nor control a terminal.
+fn one_line(text: &str) -> String {
+    visible(text).replace('\n', "\\n").replace(['\t', '\u{2028}', '\u{2029}'], " ")
+}
+
+/// A command in words that follow "wants to". Text that its author has chosen is in quotes.
 pub(crate) fn words(command: &Command, printer: &Printer) -> String {
+    one_line(&unescaped_words(command, printer))
+}
+
+fn unescaped_words(command: &Command, printer: &Printer) -> String {
     let node = |id: &u64| format!("node {}", printer.name_of(NodeId(*id)));
     match command {
-        Command::AddOperator { name, key } => format!("add the operator {name} with the key {key}"),
-        Command::RemoveOperator { name } => format!("remove the operator {name}"),
+        Command::AddOperator { name, key } => {
+            format!("add the operator {name:?} with the key {key}")
+        }
+        Command::RemoveOperator { name } => format!("remove the operator {name:?}"),
+        Command::LoseOperator { name } => {
+            format!("remove the operator {name:?} after 24h, because the key is lost")
+        }
+        Command::KeepOperator { name } => format!("cancel the removal of the operator {name:?}"),
         Command::Cordon { node: id } => format!("cordon {}", node(id)),
         Command::Uncordon { node: id } => format!("uncordon {}", node(id)),
         Command::EnterMaintenance { node: id, for_ms, .. } => {
@@ -41,7 +56,7 @@ pub(crate) fn words(command: &Command, printer: &Printer) -> String {
         }
         Command::ExitMaintenance { node: id } => format!("end the maintenance of {}", node(id)),
         Command::Freeze { reason, ttl_ms } => {
-            format!("freeze the mesh for {}: {reason}", minutes(*ttl_ms))
+            format!("freeze the mesh for {}: {reason:?}", minutes(*ttl_ms))
         }
         Command::Thaw {} => "thaw the mesh".to_owned(),
         Command::Sign { .. } => "sign a command".to_owned(),
@@ -66,6 +81,7 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     let by = match &entry.by {
         Author::Operator(name) => name.clone(),
         Author::Node(node) => format!("node {}", printer.name_of(*node)),
+        Author::Unknown => "(unknown)".to_owned(),
     };
     let what = match &entry.completes {
         Some((first, command)) => format!("sign what {first} began: {}", words(command, printer)),
@@ -78,13 +94,14 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     };
     let at = clock(entry.at);
     let because = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-    let text = format!("{at}  {by}  {what}  [{effect}{because}]");
+    let text = one_line(&format!("{at}  {by}  {what}  [{effect}{because}]"));
     let operator = match &entry.by {
         Author::Operator(name) => Some(name),
-        Author::Node(_) => None,
+        Author::Node(_) | Author::Unknown => None,
     };
+    let node = (entry.by != Author::Unknown).then(|| entry.node.to_string());
     let value = json!({
-        "at_ms": entry.at.0, "operator": operator, "node": entry.node.to_string(), "what": what,
+        "at_ms": entry.at.0, "operator": operator, "node": node, "what": what,
         "effect": effect, "reason": reason, "id": entry.id.to_string(),
     });
     (text, printer.with_machines(&value))
@@ -94,6 +111,7 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
 fn is_by(entry: &Applied, name: &str, printer: &Printer) -> bool {
     match &entry.by {
         Author::Operator(operator) => operator == name,
+        Author::Unknown => false,
         Author::Node(node) => {
             node.to_string().starts_with(&name.to_lowercase())
                 || printer.name_of(*node).contains(&format!("({name})"))
@@ -110,26 +128,31 @@ pub async fn run(mesh: &Mesh, options: &AuditOptions, printer: &Printer) -> Resu
         printer.event(text.as_bytes(), &value)
     };
     let work = async {
-        let mut log = AdminLog::open(&mesh.node, &mesh.logs()).await?;
+        let logs = mesh.logs();
+        let (log, notes) = tokio::join!(
+            AdminLog::open(&mesh.node, &logs, mesh.timeout),
+            Notes::open(&logs, mesh.timeout)
+        );
+        let mut log = log.map_err(|error| unavailable(ADMIN_LOG, error))?;
+        // The commands are shown even if the notes cannot be read.
+        let mut notes = notes.map_err(|error| unavailable(NOTES_LOG, error));
         let (mut is_empty, mut is_read) = (true, Ok(true));
-        log.read(|entry| {
+        log.audit(notes.as_mut().ok(), |entry| {
             if is_meant(&entry) && matches!(is_read, Ok(true)) {
                 (is_empty, is_read) = (false, print(&entry));
             }
         })
         .await?;
+        let mut notes = notes?;
         if is_empty {
             printer.note("no entries yet");
         }
         if !is_read? || !options.follow {
             return Ok(());
         }
-        log.created().await?;
         loop {
-            let entry = log.next(LOOK).await?.filter(&is_meant);
-            if let Some(entry) = entry
-                && !print(&entry)?
-            {
+            let entry = log.next(Some(&mut notes)).await?;
+            if is_meant(&entry) && !print(&entry)? {
                 return Ok(());
             }
         }

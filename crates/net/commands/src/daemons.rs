@@ -168,7 +168,7 @@ fn runs(daemon: &DaemonInfo) -> Result<bool, Failure> {
             let ended = || format!("the daemon does not run: {}", daemon.phase);
             Err(Failure::other(reason.unwrap_or_else(ended)))
         }
-        phase => Ok(phase == "running"),
+        phase => Ok(phase == "running" && !daemon.is_scaling),
     }
 }
 

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use net_host::questions::Question;
+use net_host::activity::{of_node, overview};
 use net_node::NodeId;
+use net_operators::limits::{MAX_ADMIN_TEXT_BYTES, MAX_FREEZE};
 use net_operators::{Command, EntryId};
+use net_types::UnixMillis;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
-use crate::admin::{clock, millis, now};
+use crate::admin::{clock, millis, now, parse_up_to};
 use crate::audit::words;
-use crate::input::{confirm, parse_time};
+use crate::input::confirm;
 use crate::operators::{Desk, Signer};
 use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
 
@@ -57,10 +60,10 @@ Examples:
 #[derive(Debug, Args)]
 pub struct FreezeOptions {
     /// Why. All nodes and the audit show it
-    #[arg(long)]
+    #[arg(long, value_parser = parse_reason)]
     pub reason: String,
     /// Time after which the freeze ends by itself, up to 24h
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10m")]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_up_to(text, MAX_FREEZE), default_value = "10m")]
     pub ttl: Duration,
     /// Show what a freeze would affect, and change nothing
     #[arg(long)]
@@ -68,6 +71,13 @@ pub struct FreezeOptions {
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
+}
+
+fn parse_reason(text: &str) -> Result<String, String> {
+    match text.len() {
+        0..=MAX_ADMIN_TEXT_BYTES => Ok(text.to_owned()),
+        bytes => Err(format!("the reason has {bytes} bytes. Use {MAX_ADMIN_TEXT_BYTES} at most")),
+    }
 }
 
 /// Runs an emergency command.
@@ -91,7 +101,12 @@ pub async fn run(
             confirm("Freeze the mesh?")?;
         }
     }
-    let mut desk = Desk::open(mesh, signer).await?;
+    let mut desk = match Desk::open(mesh, signer, printer).await {
+        Err(failure) if matches!(command, IceCommand::Ls) => {
+            return Err(ls_of_node(mesh, failure, printer).await);
+        }
+        desk => desk?,
+    };
     match command {
         IceCommand::Freeze(options) => {
             let (reason, ttl_ms) = (options.reason.clone(), millis(options.ttl));
@@ -123,13 +138,20 @@ fn state(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
 
 /// What a freeze would affect now.
 async fn preview(mesh: &Mesh) -> Result<Value, Failure> {
-    let members = mesh.ask(Question::Members).await?;
-    let own = json!(mesh.node.node_id().to_string());
-    // This command is a node too, as long as it runs.
-    let nodes = members.as_array().into_iter().flatten().filter(|member| member["node"] != own);
-    let (logs, silent) = mesh.logs().list().await?;
-    // Without nodes that run daemons, there are none.
-    let daemons = mesh.daemons().list().await.unwrap_or_default();
+    let (logs, daemons) = (mesh.logs(), mesh.daemons());
+    let (overview, logs, daemons) = tokio::join!(
+        // It has the nodes that store or run something. Commands are nodes too, as long as they run.
+        overview(&mesh.node, mesh.gate.node()),
+        timeout(mesh.timeout, logs.list()),
+        timeout(mesh.timeout, daemons.list()),
+    );
+    let overview = overview?;
+    let late =
+        |_| Failure::new(Exit::Timeout, "cannot list the logs in time. Try a longer --timeout");
+    let (logs, silent) = logs.map_err(late)??;
+    // Without nodes that run daemons, there are none. Without an answer, their number is unknown.
+    let daemons = daemons.ok().map(Result::unwrap_or_default);
+    let (count, daemons) = (daemons.as_ref().map(Vec::len), daemons.unwrap_or_default());
     let to = |node: Option<u64>| node.map(|node| NodeId(node).to_string()).unwrap_or_default();
     let moving = daemons.iter().filter(|it| it.target.is_some() && it.target != it.host);
     let moving = moving.map(|it| format!("daemon {} to {}", it.name, to(it.target)));
@@ -137,9 +159,9 @@ async fn preview(mesh: &Mesh) -> Result<Value, Failure> {
     let moving = moving.chain(logs_moving.map(|log| format!("log {}", log.manifest.name)));
     let short = logs.iter().filter(|log| log.manifest.members.len() < log.manifest.wanted());
     Ok(json!({
-        "nodes": nodes.count(),
+        "nodes": overview.nodes.len() as u64 + overview.more_nodes,
         "silent_nodes": silent.len(),
-        "daemons": daemons.len(),
+        "daemons": count,
         "logs": logs.len(),
         "logs_with_missing_replicas": short.count(),
         "moving_now": moving.take(MAX_NAMED).collect::<Vec<_>>(),
@@ -149,9 +171,10 @@ async fn preview(mesh: &Mesh) -> Result<Value, Failure> {
 /// The same in words.
 fn told(seen: &Value) -> String {
     let number = |key: &str| seen[key].as_u64().unwrap_or_default();
-    let count = |key: &str, one: &str| match number(key) {
-        1 => format!("1 {one}"),
-        count => format!("{count} {one}s"),
+    let count = |key: &str, one: &str| match seen[key].as_u64() {
+        None => format!("All {one}s"),
+        Some(1) => format!("1 {one}"),
+        Some(count) => format!("{count} {one}s"),
     };
     let mut text = format!(
         "a freeze stops moves, repairs and changes of daemons on {}. {} and {} keep working where they are. What fails is \
@@ -177,16 +200,35 @@ fn author(by: &str, printer: &Printer) -> String {
     id.map_or_else(|| by.to_owned(), |id| format!("node {}", printer.name_of(NodeId(id))))
 }
 
+fn frozen_row(reason: &str, by: &str, until: UnixMillis, printer: &Printer) -> Value {
+    json!({
+        "id": null, "what": format!("freeze the mesh: {reason}"), "by": author(by, printer),
+        "state": "frozen", "until": clock(until),
+    })
+}
+
+/// Prints the freeze that the asked node obeys, because the log cannot be read. The command fails in any case,
+/// since the node may not know the newest entries.
+async fn ls_of_node(mesh: &Mesh, failure: Failure, printer: &Printer) -> Failure {
+    let node = mesh.gate.node();
+    let Ok(activity) = of_node(&mesh.node, node).await else { return failure };
+    let rows = activity.frozen.iter();
+    let rows = rows.map(|it| frozen_row(&it.reason, &it.by, UnixMillis(it.until_ms), printer));
+    if let Err(failure) = printer.table(&rows.collect(), COLUMNS) {
+        return failure;
+    }
+    let state = if activity.frozen.is_some() { "frozen" } else { "not frozen" };
+    let name = printer.name_of(node);
+    let message = format!("the mesh is {state}, as far as the node {name} knows; {failure}");
+    Failure { message, ..failure }
+}
+
 fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
-    let (conditions, _) = desk.admin().conditions(now());
-    let frozen = conditions.freeze.iter().map(|freeze| {
-        let what = format!("freeze the mesh: {}", freeze.reason);
-        json!({
-            "id": null, "what": what, "by": author(&freeze.by, printer), "state": "frozen",
-            "until": clock(freeze.until),
-        })
-    });
-    let waiting = desk.admin().waiting().filter(|(_, waiting, _)| waiting.until > now());
+    let admin = desk.admin();
+    let (conditions, _) = admin.conditions(now());
+    let frozen =
+        conditions.freeze.iter().map(|it| frozen_row(&it.reason, &it.by, it.until, printer));
+    let waiting = admin.waiting();
     let waiting = waiting.map(|(id, waiting, by)| {
         json!({
             "id": id.to_string(), "what": words(&waiting.command, printer), "by": by,
@@ -203,7 +245,8 @@ fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
 /// Signs a waiting command.
 async fn sign(desk: &mut Desk<'_>, id: &str, yes: bool, printer: &Printer) -> Result<(), Failure> {
     let is_meant = |entry: &EntryId| !id.is_empty() && entry.to_string().starts_with(id);
-    let waiting = desk.admin().waiting().filter(|(entry, ..)| is_meant(entry));
+    let admin = desk.admin();
+    let waiting = admin.waiting().filter(|(entry, ..)| is_meant(entry));
     let found = waiting.map(|(entry, waiting, by)| (entry, waiting.command.clone(), by.to_owned()));
     let [(entry, command, by)] = &found.collect::<Vec<_>>()[..] else {
         let message =

@@ -3,11 +3,14 @@
 use clap::Subcommand;
 use net_node::{EntityId, EntityKeypair, NodeId};
 use net_operators::{Admin, AdminLog, Applied, Command, Refusal, Verdict};
+use net_redex::{ADMIN_LOG, LogsError};
 use serde_json::{Value, json};
 
+use crate::admin::{clock, now};
 use crate::{Column, Exit, Failure, Mesh, Printer};
 
-const COLUMNS: &[Column] = &[("OPERATOR", "operator"), ("KEY", "key")];
+const COLUMNS: &[Column] =
+    &[("OPERATOR", "operator"), ("KEY", "key"), ("REMOVED AT", "removed_at")];
 
 /// `operator`.
 #[derive(Debug, Subcommand)]
@@ -15,10 +18,11 @@ pub enum OperatorCommand {
     /// Add a person. From the first operator on, only operators may use `admin`, `ice` and `operator`
     #[command(after_help = "\
 Examples:
-  net-mesh operator add alice --key 5f1c..     her key, which `net-mesh operator ls` shows her
+  net-mesh --identity alice operator add alice --key 5f1c..    the first operator signs with her own key
+  net-mesh --identity alice operator add bob --key 9be0..      his key, which `net-mesh operator ls` shows him
 
 With two or more operators, two of them must sign `ice` commands and changes of operators.
-Add a third one early: two can then remove a key that the third has lost.")]
+Add a third one early: two can then remove a lost key at once, instead of after 24 hours.")]
     Add {
         /// Name of the person
         name: String,
@@ -34,8 +38,21 @@ Examples:
     /// Remove a person. Their signatures count no more
     #[command(after_help = "\
 Examples:
-  net-mesh operator rm alice")]
+  net-mesh operator rm alice
+  net-mesh operator rm alice --lost        too few operators are left to sign: remove her after 24 hours")]
     Rm {
+        /// Name of the person
+        name: String,
+        /// The key is lost. This needs no operator's signature and takes effect after 24 hours. All nodes warn
+        /// until then, and any operator can cancel it with `operator keep`
+        #[arg(long)]
+        lost: bool,
+    },
+    /// Cancel the removal of a person whose key was reported as lost
+    #[command(after_help = "\
+Examples:
+  net-mesh --identity alice operator keep alice")]
+    Keep {
         /// Name of the person
         name: String,
     },
@@ -58,16 +75,42 @@ pub(crate) struct Desk<'a> {
     node: NodeId,
 }
 
+/// Explains why a system log does not answer, and how to recover it.
+pub(crate) fn unavailable(log: &str, error: LogsError) -> Failure {
+    let why = match &error {
+        LogsError::UnderReplicated { have, all, .. } => {
+            format!("only {have} of {all} replicas answer")
+        }
+        LogsError::Timeout(_) | LogsError::Unreachable(_) => error.to_string(),
+        _ => return error.into(),
+    };
+    let message = format!(
+        "cannot use the log {log}: {why}. See its replicas with `net-mesh log status {log}`, and start those that are \
+         offline. If most of them are lost for good, run: net-mesh log recover {log} --from NODE (and first the same \
+         for sys/names, if `node health` says that no replica leads it)"
+    );
+    Failure { message, ..error.into() }
+}
+
 impl<'a> Desk<'a> {
-    /// Reads the log.
-    pub(crate) async fn open(mesh: &Mesh, signer: &'a Signer) -> Result<Self, Failure> {
-        let mut log = AdminLog::open(&mesh.node, &mesh.logs()).await?;
-        log.read(|_| ()).await?;
+    /// Reads the log, and prints its warnings.
+    pub(crate) async fn open(
+        mesh: &Mesh,
+        signer: &'a Signer,
+        printer: &Printer,
+    ) -> Result<Self, Failure> {
+        let fail = |error| unavailable(ADMIN_LOG, error);
+        let mut log = AdminLog::open(&mesh.node, &mesh.logs(), mesh.timeout).await.map_err(fail)?;
+        log.read().await.map_err(fail)?;
+        for warning in log.admin().conditions(now()).0.warnings {
+            printer.note(&format!("warning: {warning}"));
+        }
         Ok(Self { log, signer, node: mesh.gate.node() })
     }
 
-    pub(crate) fn admin(&self) -> &Admin {
-        self.log.admin()
+    /// What holds now.
+    pub(crate) fn admin(&self) -> Admin {
+        self.log.admin().at(now())
     }
 
     /// Signs and appends a command. Returns false if it waits for a second operator, after saying so.
@@ -76,8 +119,15 @@ impl<'a> Desk<'a> {
         command: Command,
         printer: &Printer,
     ) -> Result<bool, Failure> {
+        let applied = self.log.command(&self.signer.keys, self.node, command).await;
         let Applied { id, verdict, .. } =
-            self.log.command(&self.signer.keys, self.node, command).await?;
+            applied.map_err(|error| match unavailable(ADMIN_LOG, error) {
+                Failure { exit: Exit::Timeout, message } => Failure::new(
+                    Exit::Timeout,
+                    format!("the command may still take effect; {message}"),
+                ),
+                failure => failure,
+            })?;
         match verdict {
             Verdict::Done => Ok(true),
             Verdict::Waiting => {
@@ -96,18 +146,22 @@ impl<'a> Desk<'a> {
             Refusal::Signature
             | Refusal::NotOperator(_)
             | Refusal::SameOperator(_)
+            | Refusal::NoProof
             | Refusal::AuthorRemoved => Exit::Denied,
-            Refusal::NoOperator(_) | Refusal::NotWaiting => Exit::NotFound,
-            Refusal::Exists(_) => Exit::Exists,
+            Refusal::NoOperator(_) | Refusal::NotWaiting | Refusal::NotLost(_) => Exit::NotFound,
+            Refusal::Exists(_) | Refusal::Lost(_) => Exit::Exists,
             Refusal::Invalid(_) | Refusal::TooLong(_) => Exit::Usage,
             Refusal::Stale(_)
             | Refusal::Repeated
             | Refusal::Busy
+            | Refusal::NotInLog
             | Refusal::Full(_)
             | Refusal::InMaintenance => Exit::Failed,
         };
         let help = match refusal {
-            Refusal::NotOperator(_) => format!(". Choose the key with {}", self.signer.option),
+            Refusal::NotOperator(_) | Refusal::NoProof => {
+                format!(". Choose the key with {}", self.signer.option)
+            }
             Refusal::NotWaiting => ". List them with: net-mesh ice ls".to_owned(),
             Refusal::NoOperator(_) => ". List operators with: net-mesh operator ls".to_owned(),
             Refusal::InMaintenance => ". End that with: net-mesh admin exit-maintenance".to_owned(),
@@ -117,8 +171,9 @@ impl<'a> Desk<'a> {
     }
 }
 
-fn row(name: &str, key: &EntityId) -> Value {
-    json!({ "operator": name, "key": key.to_string() })
+fn row(admin: &Admin, name: &str) -> Value {
+    let key = admin.operators().get(name).map(ToString::to_string);
+    json!({ "operator": name, "key": key, "removed_at": admin.removal_of(name).map(clock) })
 }
 
 /// Runs a command about operators.
@@ -128,7 +183,7 @@ pub async fn run(
     command: &OperatorCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let mut desk = Desk::open(mesh, signer).await?;
+    let mut desk = Desk::open(mesh, signer, printer).await?;
     match command {
         OperatorCommand::Add { name, key } => {
             let add = Command::AddOperator { name: name.clone(), key: *key };
@@ -138,13 +193,14 @@ pub async fn run(
             if desk.admin().operators().len() == 2 {
                 printer.note(
                     "from now on, two operators must sign `ice` commands and changes of operators. Add a third one: with \
-                     two, a lost key cannot be removed",
+                     two, a lost key blocks these commands for 24 hours",
                 );
             }
-            printer.record(&row(name, key))
+            printer.record(&json!({ "operator": name, "key": key.to_string() }))
         }
         OperatorCommand::Ls => {
-            let operators = desk.admin().operators();
+            let admin = desk.admin();
+            let operators = admin.operators();
             if operators.is_empty() {
                 printer.note(
                     "there are no operators, so commands need no signatures. Add one with `operator add`",
@@ -153,9 +209,20 @@ pub async fn run(
             if signer.is_kept {
                 printer.note(&format!("your key is {}", signer.keys.entity_id()));
             }
-            printer.table(&operators.iter().map(|(name, key)| row(name, key)).collect(), COLUMNS)
+            printer.table(&operators.keys().map(|name| row(&admin, name)).collect(), COLUMNS)
         }
-        OperatorCommand::Rm { name } => {
+        OperatorCommand::Rm { name, lost: true } => {
+            desk.command(Command::LoseOperator { name: name.clone() }, printer).await?;
+            printer.note(&format!(
+                "{name} stays an operator for 24 hours. Any operator can cancel the removal with `operator keep {name}`"
+            ));
+            printer.record(&row(&desk.admin(), name))
+        }
+        OperatorCommand::Keep { name } => {
+            desk.command(Command::KeepOperator { name: name.clone() }, printer).await?;
+            printer.record(&row(&desk.admin(), name))
+        }
+        OperatorCommand::Rm { name, lost: false } => {
             match desk.command(Command::RemoveOperator { name: name.clone() }, printer).await? {
                 true => printer.record(&json!({ "operator": name, "removed": true })),
                 false => Ok(()),

@@ -85,6 +85,7 @@ impl<'a, M: Mesh> Care<'a, M> {
 
     /// Cares for the daemon until its history cannot be read.
     pub(crate) async fn run(&mut self) -> Result<(), Fault> {
+        self.mesh.reconciler().current_conditions().await;
         let mut conditions = self.mesh.reconciler().watch_conditions();
         loop {
             let again = self.tend().await?;
@@ -171,6 +172,12 @@ impl<'a, M: Mesh> Care<'a, M> {
             Need::Standby => {
                 let mut places = self.places(spec, 0).await;
                 places.retain(|node| !self.nodes.contains_key(node));
+                // A standby on the machine of its host dies with it.
+                let used: Vec<String> =
+                    self.nodes.keys().filter_map(|node| self.mesh.machine(*node)).collect();
+                places.sort_by_cached_key(|node| {
+                    self.mesh.machine(*node).is_some_and(|own| used.contains(&own))
+                });
                 Ok(self.ask(places, None).await)
             }
         };

@@ -11,6 +11,7 @@ use crate::operator::{self, look};
 use crate::orders::{check_replicas, check_standbys};
 use crate::protocol::{Answer, DaemonsError, NewDaemon};
 use crate::record::{Group, LogName, MAX_INPUTS, Spec};
+use crate::replicas::check_names;
 use crate::world::{Fault, World};
 
 /// Time for a node that has just started to hear what the others have, and between two looks.
@@ -27,7 +28,7 @@ pub(crate) async fn check(world: &NodeWorld, program: &str) -> Answer<()> {
 
 pub(crate) async fn create(world: &NodeWorld, daemon: &str, new: &NewDaemon) -> Answer<()> {
     check(world, &new.program).await?;
-    let spec = spec(new.clone())?;
+    let (spec, group) = (spec(new.clone())?, group(new)?);
     match look(world, daemon).await {
         Ok(history) if history.spec.is_some() => {
             return Err(DaemonsError::Exists(daemon.to_owned()));
@@ -35,6 +36,7 @@ pub(crate) async fn create(world: &NodeWorld, daemon: &str, new: &NewDaemon) -> 
         Ok(_) | Err(Fault::Missing) => {}
         Err(fault) => return Err(fault.into()),
     }
+    check_names(world, daemon, new.replicas).await?;
     check_requirements(world, &spec).await?;
     if !spec.output.is_empty() {
         check_output(world, &spec.output).await?;
@@ -43,7 +45,7 @@ pub(crate) async fn create(world: &NodeWorld, daemon: &str, new: &NewDaemon) -> 
     for input in &spec.inputs {
         world.log(&input.name).await?;
     }
-    match operator::create(world, daemon, &spec, group(new)?).await? {
+    match operator::create(world, daemon, &spec, group).await? {
         true => Ok(()),
         false => Err(DaemonsError::Exists(daemon.to_owned())),
     }

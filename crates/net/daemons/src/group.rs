@@ -85,6 +85,11 @@ impl Group {
         true
     }
 
+    /// Whether the number of replicas has changed after events were read.
+    pub(crate) fn has_places(&self) -> bool {
+        self.shares.iter().flat_map(|share| &share.from).any(|place| *place > 0)
+    }
+
     /// Whether this replica gets an event.
     pub(crate) fn gets(&self, input: usize, sequence: u64) -> bool {
         let share = self.shares.iter().rev().find(|share| at(&share.from, input) <= sequence);

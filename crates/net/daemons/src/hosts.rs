@@ -101,6 +101,13 @@ impl<W: World> Hosts<W> {
         self.is_closed.store(is_closed, Ordering::Relaxed);
     }
 
+    /// Has the node do no more for one daemon.
+    pub(crate) fn dismiss(&self, name: &str) {
+        if let Some(slot) = lock(&self.slots).get(name) {
+            slot.signal.send_modify(|signal| signal.leaves = true);
+        }
+    }
+
     /// Saves all daemons and lets other nodes have them. Returns once that is done.
     pub(crate) async fn leave(&self) {
         self.close(true);

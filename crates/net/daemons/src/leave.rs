@@ -8,8 +8,9 @@ use crate::group::group_of;
 use crate::hosts::Hosts;
 use crate::node::NodeWorld;
 use crate::operator::{self, look};
+use crate::orders::check_freeze;
 use crate::protocol::{Answer, Room};
-use crate::record::Ask;
+use crate::record::{Ask, Group, Spec};
 use crate::server::{LEAVE, closed};
 use crate::supervisor::Mesh;
 use crate::world::World;
@@ -69,18 +70,32 @@ pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> Answer<Vec<Strin
         for name in names {
             // One that cannot be read now is read again.
             let Ok(history) = look(world, &name).await else { continue };
-            let Some(spec) = history.spec.clone().filter(|_| history.host == Some(own)) else {
-                continue;
-            };
-            let others = world.candidates(&name, &spec, &history.group).await;
-            let next = others.into_iter().find(|node| *node != own);
-            if let Some(to) = next.filter(|_| spec.target.is_none()) {
-                operator::ask(world, &name, Ask::Target { node: Some(to) }).await?;
+            match history.spec.as_ref().filter(|_| history.host == Some(own)) {
+                Some(spec) if spec.target.is_none() => {
+                    move_away(world, &name, spec, &history.group).await?;
+                }
+                Some(_) => {}
+                // A standby: the node that cares for the daemon finds another one.
+                None => hosts.dismiss(&name),
             }
         }
         tokio::time::sleep(LOOK).await;
     }
+    // A freeze would keep them from starting elsewhere.
+    check_freeze(world).await?;
     let left = hosts.list().into_keys().collect();
     let _ = timeout(LEAVE, hosts.leave()).await;
     Ok(left)
+}
+
+async fn move_away(world: &NodeWorld, name: &str, spec: &Spec, group: &Group) -> Answer<()> {
+    let others = world.candidates(name, spec, group).await;
+    let Some(to) = others.into_iter().find(|node| *node != world.own()) else { return Ok(()) };
+    let reason = format!("its host {} is drained", world.title(world.own()));
+    let Some(begun) = world.reconciler.begin("move daemon", name, &reason) else {
+        return check_freeze(world).await;
+    };
+    let asked = operator::ask(world, name, Ask::Target { node: Some(to) }).await;
+    begun.end(asked.clone().map_err(|fault| fault.to_string()));
+    Ok(asked?)
 }

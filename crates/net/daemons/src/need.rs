@@ -150,7 +150,8 @@ pub(crate) fn need(
     let mut standbys = 0;
     for (node, nearby) in nodes {
         let is_extra = found.keeps.contains_key(node) || standbys >= history.group.standbys;
-        if nearby.is_standby && !nearby.is_lost() && !is_extra {
+        let is_gone = nearby.is_lost() || conditions.is_in_maintenance(NodeId(*node));
+        if nearby.is_standby && !is_gone && !is_extra {
             found.keeps.insert(*node, true);
             standbys += 1;
         }
@@ -232,6 +233,12 @@ mod tests {
         let conditions =
             Conditions { nodes: BTreeMap::from([(NodeId(7), service)]), ..Conditions::default() };
         assert_eq!(need(&history, &nodes, &conditions, now).need, Some(Need::Away { host: 7 }));
+        let beside = BTreeMap::from([
+            (6, answers("running", false, now)),
+            (7, answers("standby", true, now)),
+        ]);
+        let found = need(&self::history(Some(6), 1), &beside, &conditions, now);
+        assert_eq!((found.need, found.keeps.contains_key(&7)), (Some(Need::Standby), false));
         history.apply(3, Record::Asked { ask: Ask::Target { node: Some(8) } });
         let found = need(&history, &nodes, &conditions, now);
         assert_eq!((found.need, found.keeps.contains_key(&8)), (None, true));

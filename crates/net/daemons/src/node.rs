@@ -360,7 +360,10 @@ impl Mesh for NodeWorld {
             (node, timeout(ROOM_TIME, room).await.ok().and_then(Result::ok))
         });
         let rooms = asked.buffer_unordered(MAX_ASKED).collect().await;
-        order(daemon, rooms, &holders).into_iter().map(|node| node.0).collect()
+        order(daemon, rooms, &holders, |node| self.machine(node.0))
+            .into_iter()
+            .map(|node| node.0)
+            .collect()
     }
 
     fn attend(
@@ -389,6 +392,10 @@ impl Mesh for NodeWorld {
 
     fn reconciler(&self) -> &Reconciler {
         &self.reconciler
+    }
+
+    fn machine(&self, node: u64) -> Option<String> {
+        self.node.machine_of(NodeId(node))
     }
 
     fn title(&self, node: u64) -> String {

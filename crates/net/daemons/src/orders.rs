@@ -13,7 +13,8 @@ use crate::journal;
 use crate::node::NodeWorld;
 use crate::operator::{self, look};
 use crate::protocol::{Answer, DaemonsError, Order, Wish};
-use crate::record::{Ask, Group};
+use crate::record::Ask;
+use crate::replicas::check_names;
 use crate::show::show;
 use crate::world::{Fault, World};
 
@@ -30,13 +31,10 @@ pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> Answer<()> {
 }
 
 /// Refuses changes while the mesh is frozen.
-fn check_freeze(world: &NodeWorld) -> Answer<()> {
-    let conditions = world.reconciler.conditions();
+pub(crate) async fn check_freeze(world: &NodeWorld) -> Answer<()> {
+    let conditions = world.reconciler.current_conditions().await;
     let Some(freeze) = &conditions.freeze else { return Ok(()) };
-    Err(DaemonsError::Denied(format!(
-        "{} has frozen the mesh: {}. End that with `net-mesh ice thaw`",
-        freeze.by, freeze.reason
-    )))
+    Err(DaemonsError::Denied(format!("{freeze}. End that with `net-mesh ice thaw`")))
 }
 
 fn tell(world: &NodeWorld, caller: NodeId, what: String) {
@@ -47,7 +45,7 @@ fn tell(world: &NodeWorld, caller: NodeId, what: String) {
 
 /// Writes into the history of a daemon what an operator wants.
 pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> Answer<()> {
-    check_freeze(world)?;
+    check_freeze(world).await?;
     let Order { daemon, wish } = order;
     if let Wish::Create(new) = wish {
         create(world, daemon, new).await?;
@@ -55,6 +53,12 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> A
         return Ok(());
     }
     exists(world, daemon).await?;
+    match wish {
+        Wish::Stop => check_first(world, daemon, "stop").await?,
+        Wish::Update { .. } => check_first(world, daemon, "update").await?,
+        Wish::Scale { .. } => check_first(world, daemon, "scale").await?,
+        Wish::Create(_) | Wish::Start | Wish::Move { .. } => {}
+    }
     let (ask, what) = match wish {
         Wish::Create(_) | Wish::Start => (Ask::Start {}, "started"),
         Wish::Stop => (Ask::Stop {}, "stopped"),
@@ -70,7 +74,8 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> A
         Wish::Move { to } => (Ask::Target { node: Some(*to) }, "moved"),
         Wish::Scale { replicas, standbys } => {
             let group = look(world, daemon).await?.group;
-            check_scale(daemon, &group, *replicas)?;
+            check_replicas(*replicas)?;
+            check_names(world, daemon, *replicas).await?;
             let standbys = standbys.unwrap_or(group.standbys);
             check_standbys(standbys)?;
             (Ask::Scale { replicas: *replicas, standbys }, "scaled")
@@ -97,20 +102,26 @@ pub(crate) fn check_replicas(replicas: u32) -> Answer<()> {
     }
 }
 
-fn check_scale(daemon: &str, group: &Group, replicas: u32) -> Answer<()> {
-    if group.index > 0 {
-        let name = group_of(daemon).0;
-        let text =
-            format!("{daemon:?} is a replica. Scale its group: net-mesh daemon scale {name} N");
-        return Err(DaemonsError::Invalid(text));
+/// Refuses to change one replica without its group: its share of the events would have no replica, or two.
+async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> Answer<()> {
+    let (group, index) = group_of(daemon);
+    if index == 0 || look(world, daemon).await?.group.index == 0 {
+        return Ok(());
     }
-    check_replicas(replicas)
+    match exists(world, group).await {
+        // An interrupted removal or an older version has left the replica behind.
+        Err(DaemonsError::NotFound(_)) => Ok(()),
+        found => found.and(Err(DaemonsError::Invalid(format!(
+            "{daemon:?} is a replica, and changes only with its group: net-mesh daemon {verb} {group}"
+        )))),
+    }
 }
 
 /// Removes a daemon that was stopped, with its replicas.
 pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> Answer<()> {
-    check_freeze(world)?;
+    check_freeze(world).await?;
     exists(world, daemon).await?;
+    check_first(world, daemon, "rm").await?;
     let is_first = look(world, daemon).await?.group.index == 0;
     let is_replica = |name: &String| is_first && name != daemon && group_of(name).0 == daemon;
     let mut names: Vec<String> = world.daemons().await?.into_iter().filter(is_replica).collect();

@@ -1,5 +1,7 @@
 //! Which nodes can run a daemon, and why none can.
 
+use std::collections::BTreeMap;
+
 use net_node::caps::Predicate;
 use net_node::{NodeId, sort_by_rank};
 
@@ -11,19 +13,28 @@ use crate::record::Spec;
 /// Daemons that a node may have more than another one before it is worse, if it has the events.
 const NEARER: u64 = 4;
 
-/// Sorts nodes that can run a daemon, the best first: those without another replica of its group, then those
-/// with fewer daemons. Nodes that store the events have some daemons more, since they need no network to read
-/// them.
-/// `rooms` has nothing of nodes that did not say what room they have.
+/// Sorts nodes that can run a daemon, the best first: nodes with fewer replicas of its group on their machine
+/// and on themselves, then nodes with fewer daemons. Nodes that store the events have some daemons more, since
+/// they need no network to read them. `rooms` has nothing of nodes that did not say what room they have.
 pub(crate) fn order(
     daemon: &str,
     rooms: Vec<(NodeId, Option<Room>)>,
     holders: &[NodeId],
+    machine_of: impl Fn(NodeId) -> Option<String>,
 ) -> Vec<NodeId> {
+    let machine = |node: NodeId| machine_of(node).ok_or(node);
+    let mut siblings = BTreeMap::new();
+    for (node, room) in &rooms {
+        *siblings.entry(machine(*node)).or_insert(0) += room.map_or(0, |room| room.siblings);
+    }
     let (group, index) = group_of(daemon);
     let mut ranks: Vec<NodeId> = rooms.iter().map(|(node, _)| *node).collect();
     sort_by_rank(&mut ranks, group.as_bytes());
-    // Replicas that look for a place at the same time find different ones.
+    // Replicas that look for a place at the same time find different ones, on one machine after the other.
+    let mut seen = BTreeMap::new();
+    ranks.sort_by_cached_key(|node| {
+        *seen.entry(machine(*node)).and_modify(|count| *count += 1).or_insert(0)
+    });
     let first = index as usize % ranks.len().max(1);
     ranks.rotate_left(first);
     let rank = |node: &NodeId| ranks.iter().position(|ranked| ranked == node);
@@ -32,8 +43,9 @@ pub(crate) fn order(
         .map(|(node, room)| {
             let load = room.map(|room| (room.siblings, room.daemons / NEARER));
             let is_far = u64::from(!holders.contains(&node));
-            let key =
-                load.map_or((u64::MAX, 0), |(siblings, daemons)| (siblings, daemons + is_far));
+            let key = load.map_or((u64::MAX, 0, 0), |(own, daemons)| {
+                (siblings[&machine(node)], own, daemons + is_far)
+            });
             // How far a node has the state decides between standbys.
             (std::cmp::Reverse(room.and_then(|room| room.done)), key, rank(&node), node)
         })
@@ -116,7 +128,7 @@ mod tests {
         let room = |daemons, siblings| Some(Room { daemons, siblings, done: None });
         let nodes = || (1..=5).map(NodeId);
         let empty: Vec<_> = nodes().map(|node| (node, room(0, 0))).collect();
-        let first = |name: &str| order(name, empty.clone(), &[])[0];
+        let first = |name: &str| order(name, empty.clone(), &[], |_| None)[0];
         let found: std::collections::BTreeSet<NodeId> =
             ["resize", "resize/1", "resize/2", "resize/3", "resize/4"].map(first).into();
         assert_eq!(found.len(), 5);
@@ -127,7 +139,16 @@ mod tests {
             (NodeId(4), room(3, 0)),
             (NodeId(5), room(1, 0)),
         ];
-        assert_eq!(order("resize/1", rooms, &[NodeId(4)]), [4, 5, 3, 1, 2].map(NodeId));
+        assert_eq!(
+            order("resize/1", rooms.clone(), &[NodeId(4)], |_| None),
+            [4, 5, 3, 1, 2].map(NodeId)
+        );
+        // Nodes 1 to 4 share a machine.
+        let machine = |node: NodeId| Some((node.0 / 5).to_string());
+        assert_eq!(order("resize/1", rooms, &[NodeId(4)], machine)[0], NodeId(5));
+        let first_two =
+            ["resize", "resize/1"].map(|name| order(name, empty.clone(), &[], machine)[0]);
+        assert!(first_two.contains(&NodeId(5)));
     }
 
     #[test]

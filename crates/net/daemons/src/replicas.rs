@@ -8,7 +8,9 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::future::try_join_all;
+use futures_util::stream::iter;
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use net_reconcile::Begun;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -20,8 +22,10 @@ use crate::record::{Ask, Group, Spec};
 use crate::supervisor::Mesh;
 use crate::world::Fault;
 
-/// Time for one attempt, and between two.
-const ATTEMPT: Duration = Duration::from_secs(20);
+/// Replicas that are visited at the same time.
+const AT_ONCE: usize = 16;
+/// Time for a step of one replica, and between two attempts.
+const STEP: Duration = Duration::from_secs(20);
 const RETRY: Duration = Duration::from_secs(1);
 /// Time between two looks at replicas that are to stop.
 const LOOK: Duration = Duration::from_millis(50);
@@ -82,10 +86,7 @@ impl State {
         let begun = mesh.reconciler().begin("change replicas", name, &reason)?;
         let (mesh, name) = (mesh.clone(), name.to_owned());
         let (spec, group) = (told.0.clone(), history.group.clone());
-        let work = tokio::spawn(async move {
-            let work = timeout(ATTEMPT, align(&mesh, &name, &spec, &group));
-            work.await.unwrap_or_else(|_| Err(Fault::Passing("it takes too long".to_owned())))
-        });
+        let work = tokio::spawn(async move { align(&mesh, &name, &spec, &group).await });
         self.attempt = Some(Attempt { told, work, begun });
         Some(now + LOOK)
     }
@@ -112,28 +113,27 @@ async fn find<M: Mesh>(mesh: &M, name: &str) -> Result<Option<History>, Fault> {
     }
 }
 
+/// Gives a step of one replica its time. A change as a whole takes as long as the group needs.
+async fn step<T>(replica: &str, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+    let late = |_| Err(Fault::Passing(format!("the replica {replica} is not ready")));
+    timeout(STEP, work).await.unwrap_or_else(late)
+}
+
 async fn align<M: Mesh>(mesh: &M, name: &str, spec: &Spec, group: &Group) -> Result<(), Fault> {
     let mut others = Vec::new();
-    for index in 1..=MAX_REPLICAS {
-        let replica = replica(name, index);
-        match find(mesh, &replica).await? {
-            Some(found) => {
-                if spec.is_running {
-                    // First, so that one that has ended does not end again before it gets new shares.
-                    begin_hold(mesh, &replica, &found.group, group.change).await?;
-                }
-                follow(mesh, &replica, &found, (spec, group, index)).await?;
-            }
-            None if index >= group.replicas => break,
-            None => {
-                let part = Group { index, held: Some(group.change), ..group.clone() };
-                let part = Group { applied: 0, held_at: Vec::new(), ..part };
-                if !operator::create(mesh, &replica, spec, Some(part)).await? {
-                    return Err(taken(&replica));
-                }
-            }
+    // An attempt that was interrupted may have left gaps, but only among the last indexes that it visited.
+    for first in (1..MAX_REPLICAS).step_by(AT_ONCE) {
+        let visits = (first..MAX_REPLICAS).take(AT_ONCE).map(|index| async move {
+            let replica = replica(name, index);
+            let exists = step(&replica, visit(mesh, &replica, (spec, group, index))).await?;
+            Ok::<_, Fault>(exists.then_some(replica))
+        });
+        let found = try_join_all(visits).await?;
+        let is_last = found.contains(&None);
+        others.extend(found.into_iter().flatten());
+        if is_last {
+            break;
         }
-        others.push(replica);
     }
     match spec.is_running {
         true => change(mesh, name, &others, group).await,
@@ -141,8 +141,44 @@ async fn align<M: Mesh>(mesh: &M, name: &str, spec: &Spec, group: &Group) -> Res
     }
 }
 
+/// Creates a replica, or has it follow its group. Returns whether the group has this replica.
+async fn visit<M: Mesh>(mesh: &M, name: &str, wanted: (&Spec, &Group, u32)) -> Result<bool, Fault> {
+    let (spec, group, index) = wanted;
+    match find(mesh, name).await? {
+        Some(found) if found.group.index == index => {
+            if spec.is_running {
+                // First, so that one that has ended does not end again before it gets new shares.
+                begin_hold(mesh, name, &found.group, group.change).await?;
+            }
+            follow(mesh, name, &found, wanted).await.map(|()| true)
+        }
+        _ if index >= group.replicas => Ok(false),
+        Some(_) => Err(taken(name)),
+        None => {
+            let part = Group { index, held: Some(group.change), ..group.clone() };
+            let part = Group { applied: 0, held_at: Vec::new(), ..part };
+            operator::create(mesh, name, spec, Some(part))
+                .await?
+                .then_some(true)
+                .ok_or_else(|| taken(name))
+        }
+    }
+}
+
+/// Fails if a daemon that is no replica has the name of one of so many replicas.
+pub(crate) async fn check_names<M: Mesh>(mesh: &M, name: &str, replicas: u32) -> Result<(), Fault> {
+    let check = |index| async move {
+        let replica = replica(name, index);
+        match find(mesh, &replica).await? {
+            Some(found) if found.group.index != index => Err(taken(&replica)),
+            Some(_) | None => Ok(()),
+        }
+    };
+    iter(1..replicas).map(check).buffer_unordered(AT_ONCE).try_collect().await
+}
+
 fn taken(name: &str) -> Fault {
-    Fault::Final(format!("there is another daemon {name:?}. Remove or rename it"))
+    Fault::Final(format!("another daemon has the name {name:?}, which a replica needs. Remove it"))
 }
 
 /// Tells a replica what has changed of its group.
@@ -152,8 +188,7 @@ async fn follow<M: Mesh>(
     found: &History,
     (spec, group, index): (&Spec, &Group, u32),
 ) -> Result<(), Fault> {
-    let own = found.spec.as_ref().filter(|_| found.group.index == index);
-    let own = own.ok_or_else(|| taken(name))?;
+    let own = found.spec.as_ref().ok_or(Fault::Missing)?;
     if own.program != spec.program {
         ask(mesh, name, Ask::Program { program: spec.program.clone() }).await?;
     }
@@ -203,9 +238,11 @@ async fn change<M: Mesh>(
     group: &Group,
 ) -> Result<(), Fault> {
     let change = group.change;
-    let mut parts = vec![hold(mesh, name, change).await?];
-    for other in others {
-        parts.push(hold(mesh, other, change).await?);
+    let mut parts = vec![step(name, hold(mesh, name, change)).await?];
+    for some in others.chunks(AT_ONCE) {
+        parts.extend(
+            try_join_all(some.iter().map(|other| step(other, hold(mesh, other, change)))).await?,
+        );
     }
     if parts.iter().all(|part| part.group.applied >= change) {
         return Ok(());
@@ -214,23 +251,34 @@ async fn change<M: Mesh>(
         "the number of replicas changed too often. Their hosts have to save their states first";
     let too_many = || Fault::Passing(text.to_owned());
     let shares = share(&parts, group.replicas, change).ok_or_else(too_many)?;
-    ask(mesh, name, Ask::Share { change, shares }).await?;
+    step(name, ask(mesh, name, Ask::Share { change, shares })).await?;
     // Another node may have been quicker, or there is a later change.
-    let first = Part::from(look(mesh, name).await?);
+    let first = Part::from(step(name, look(mesh, name)).await?);
     if first.group.applied != change {
         return Err(Fault::Passing("there is a later change".to_owned()));
     }
     parts.push(first);
     let shares = share(&parts, group.replicas, change).ok_or_else(too_many)?;
-    for (other, part) in others.iter().zip(&parts[1..]) {
-        if part.group.applied < change {
-            ask(mesh, other, Ask::Share { change, shares: shares.clone() }).await?;
-        }
-        let found = look(mesh, other).await?;
-        if !found.is_wanted() && !found.group.is_over {
-            // It has events from before a change that came soon after another one.
-            ask(mesh, other, Ask::Start {}).await?;
-        }
+    for (some, parts) in others.chunks(AT_ONCE).zip(parts[1..].chunks(AT_ONCE)) {
+        let told = some.iter().zip(parts).map(|(other, part)| {
+            let share = (part.group.applied < change)
+                .then(|| Ask::Share { change, shares: shares.clone() });
+            step(other, release(mesh, other, share))
+        });
+        try_join_all(told).await?;
     }
     Ok(())
+}
+
+/// Lets a replica continue, with new shares unless it has them.
+async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<Ask>) -> Result<(), Fault> {
+    if let Some(share) = share {
+        ask(mesh, name, share).await?;
+    }
+    let found = look(mesh, name).await?;
+    match !found.is_wanted() && !found.group.is_over {
+        // It has events from before a change that came soon after another one.
+        true => ask(mesh, name, Ask::Start {}).await,
+        false => Ok(()),
+    }
 }

@@ -20,7 +20,7 @@ use crate::host::Local;
 use crate::hosts::Hosts;
 use crate::leave::{drain, remaining, room};
 use crate::node::{Factory, NodeWorld, native};
-use crate::orders::{exists, grant, remove};
+use crate::orders::{check_freeze, exists, grant, remove};
 use crate::protocol::{
     Answer, Attend, CONTROL, DaemonInfo, DaemonName, DaemonsError, Doing, Ensure, GROUPS, HOSTS,
     Order, SEEN, TAKES,
@@ -223,6 +223,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         async move {
             match time_ms {
                 Some(time_ms) => {
+                    check_freeze(&world).await?;
                     lock(&served).truncate(1);
                     drain(&world, Duration::from_millis(time_ms)).await
                 }

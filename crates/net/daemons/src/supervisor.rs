@@ -53,6 +53,9 @@ pub(crate) trait Mesh: World {
     /// What operators want, and where actions are noted.
     fn reconciler(&self) -> &Reconciler;
 
+    /// The name of a node's machine, if it is known.
+    fn machine(&self, node: u64) -> Option<String>;
+
     /// A node, for people.
     fn title(&self, node: u64) -> String;
 }

@@ -8,6 +8,7 @@ use net_host::activity::{ActionRow, DaemonRow, Frozen, LogRow, NodeRow, Overview
 use net_types::NodeId;
 
 use crate::limits::MAX_KNOWN_NAMES;
+use crate::text::natural;
 
 /// Digits of a node id that people see, unless two nodes share them.
 const ID_DIGITS: usize = 4;
@@ -126,6 +127,8 @@ impl Mesh {
         }
         mesh.daemons = daemons.into_values().map(|(_, daemon)| daemon).collect();
         mesh.logs = logs.into_values().map(|(_, log)| log).collect();
+        mesh.daemons.sort_by_cached_key(|daemon| natural(&daemon.name));
+        mesh.logs.sort_by_cached_key(|log| natural(&log.row.name));
         mesh.actions.sort_by_key(|(node, action)| (u64::MAX - action.at_ms, *node, action.id));
         mesh.list_nodes(overview.nodes, names);
         mesh
@@ -166,7 +169,7 @@ impl Mesh {
         });
         self.nodes = nodes.collect();
         self.label();
-        self.nodes.sort_by_cached_key(|node| (self.labels.get(&node.id).cloned(), node.id));
+        self.nodes.sort_by_cached_key(|node| (node.row.machine.as_deref().map(natural), node.id));
     }
 
     /// Gives each node a name that no other one has.

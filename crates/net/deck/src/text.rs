@@ -52,6 +52,19 @@ pub(crate) fn wrap(text: &str, columns: usize) -> Vec<String> {
     lines
 }
 
+/// A key that sorts names as people do: `a/2` before `a/10`.
+pub(crate) fn natural(name: &str) -> Vec<u8> {
+    let mut key = Vec::new();
+    for part in name.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()) {
+        if part[0].is_ascii_digit() {
+            // Of two numbers, the shorter one is the smaller one.
+            key.extend([b'0', u8::try_from(part.len()).unwrap_or(u8::MAX)]);
+        }
+        key.extend(part);
+    }
+    key
+}
+
 /// The time of day of a moment in Unix milliseconds, in UTC.
 pub(crate) fn time_of_day(at_ms: u64) -> String {
     let seconds = at_ms / 1_000 % 86_400;
@@ -68,6 +81,13 @@ mod tests {
         assert_eq!(wrap("to 1234567890ab", 5), ["to", "12345", "67890", "ab"]);
         assert_eq!(wrap("日本語", 4), ["日本", "語"]);
         assert_eq!(wrap("", 4), [""]);
+    }
+
+    #[test]
+    fn numbers_in_names_sort_by_their_values() {
+        let mut names = ["b", "a/10", "a/x", "a/2", "a", "a/2/10", "a/2/9"];
+        names.sort_by_key(|name| natural(name));
+        assert_eq!(names, ["a", "a/2", "a/2/9", "a/2/10", "a/10", "a/x", "b"]);
     }
 
     #[test]

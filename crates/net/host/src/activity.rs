@@ -177,6 +177,11 @@ pub async fn overview(mesh: &MeshNode, node: NodeId) -> Result<Overview, net_nod
     mesh.client(OVERVIEW).at(node).deadline(OVERVIEW_TIME).call(MESH, &()).await
 }
 
+/// Asks a node about itself.
+pub async fn of_node(mesh: &MeshNode, node: NodeId) -> Result<Activity, net_node::RpcError> {
+    mesh.client(ACTIVITY).at(node).deadline(OVERVIEW_TIME).call(OWN, &()).await
+}
+
 /// The parts of a node that are looked at. They may stop before this is dropped.
 pub(crate) struct Parts {
     pub(crate) led: Box<dyn Fn() -> Vec<Led> + Send + Sync>,
@@ -367,7 +372,7 @@ mod tests {
         let (own, until) = (NodeId(7), UnixMillis(9));
         let freeze = Freeze { reason: "bad deploy".into(), by: "ann".into(), until };
         let nodes = [(own, Service::Maintenance { until }), (NodeId(8), Service::Cordoned)].into();
-        let conditions = Conditions { freeze: Some(freeze), nodes };
+        let conditions = Conditions { freeze: Some(freeze), nodes, ..Conditions::default() };
         let mut activity = Activity::default();
         activity.note(own, &conditions);
         assert_eq!(activity.service.as_deref(), Some("maintenance"));

@@ -4,6 +4,7 @@
 //! DIR/logs/      logs, see net-redex
 //! DIR/blobs/     blobs, see net-blobs
 //! DIR/modules/   compiled programs of daemons
+//! DIR/conditions what operators wanted when the node last heard of them, see net-operators
 //! ```
 //!
 //! `net-mesh`, `aspen-node` and the programs of the SDKs all start a [`Host`].
@@ -23,6 +24,7 @@ use net_blobs::{BlobError, BlobStorage};
 use net_daemons::{DaemonHost, DaemonsError, Factory};
 use net_node::{MeshNode, NodeId, ServeError, ServeHandle, Served};
 use net_operators::Operators;
+pub use net_operators::Remains;
 use net_reconcile::Reconciler;
 use net_redex::{LogsError, Storage, is_new_mesh, unmark_new_mesh};
 use net_types::lock;
@@ -39,6 +41,8 @@ pub struct HostOptions {
     pub daemons: net_daemons::HostOptions,
     /// The file with the mesh secret, if there is one. The first node of a new mesh begins its list of logs.
     pub secret: Option<PathBuf>,
+    /// Names what else the node has to give away before a maintenance can begin.
+    pub remains: Option<Remains>,
 }
 
 /// Why a node cannot store or run something.
@@ -85,15 +89,20 @@ impl Host {
         folder: &Path,
         options: HostOptions,
     ) -> Result<Self, HostError> {
-        let HostOptions { logs, blobs, daemons, secret } = options;
+        let HostOptions { logs, blobs, daemons, secret, .. } = options;
         let is_first = logs.is_first || secret.as_deref().is_some_and(is_new_mesh);
         let reconciler = Reconciler::default();
-        let logs = net_redex::StorageOptions { is_first, reconciler: reconciler.clone(), ..logs };
+        // Storage begins its repairs before the node knows what operators want.
+        let paused = reconciler.pause();
+        let (reconciled, entry_check) = (reconciler.clone(), Some(Operators::entry_check(mesh)));
+        let logs =
+            net_redex::StorageOptions { is_first, entry_check, reconciler: reconciled, ..logs };
         let logs = Storage::start_with(mesh, folder, logs).await?;
         if let Some(secret) = &secret {
             unmark_new_mesh(secret).map_err(HostError::Mark)?;
         }
-        let operators = Operators::start(mesh, logs.logs(), &reconciler);
+        let operators = Operators::start(mesh, logs.logs(), &reconciler, folder.join("conditions"));
+        drop(paused);
         let blobs = net_blobs::StorageOptions { reconciler: reconciler.clone(), ..blobs };
         let blobs = BlobStorage::start_with(mesh, &folder.join("blobs"), blobs).await?;
         let cache = daemons.cache.or_else(|| Some(folder.join("modules")));
@@ -120,10 +129,11 @@ impl Host {
         folder: &Path,
         options: HostOptions,
     ) -> Result<Self, HostError> {
+        let others = options.remains.clone();
         let mut host = Self::open(mesh, folder, options).await?;
         let daemons = host.run_daemons(mesh, BTreeMap::new())?;
         if let Some(operators) = &mut *lock(&host.operators) {
-            operators.report(remains::of(&host.logs, &daemons));
+            operators.report(remains::of(&host.logs, &daemons, others));
         }
         host.running = Some(daemons);
         Ok(host)

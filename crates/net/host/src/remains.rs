@@ -6,17 +6,20 @@ use net_daemons::DaemonHost;
 use net_operators::Remains;
 use net_redex::Storage;
 
-/// Names the daemons of a node and the logs that it leads, for its report.
-pub(crate) fn of(logs: &Storage, daemons: &Arc<DaemonHost>) -> Remains {
+/// Names the daemons of a node and the logs that it leads, beside `others`, for its report.
+pub(crate) fn of(logs: &Storage, daemons: &Arc<DaemonHost>, others: Option<Remains>) -> Remains {
     let (logs, daemons) = (logs.undelivered(), Arc::downgrade(daemons));
     let logs = Arc::new(logs);
     Arc::new(move || {
-        let (logs, daemons) = (logs.clone(), daemons.clone());
+        let (logs, daemons, others) = (logs.clone(), daemons.clone(), others.clone());
         Box::pin(async move {
             let mut all = logs();
             if let Some(daemons) = daemons.upgrade() {
                 let here = daemons.remaining().await;
                 all.extend(here.into_iter().map(|(name, why)| (format!("daemon {name}"), why)));
+            }
+            if let Some(others) = others {
+                all.extend(others().await);
             }
             all
         })

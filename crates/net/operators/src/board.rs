@@ -1,17 +1,17 @@
-//! How a node follows the admin log, obeys it, and writes into it what it does itself.
+//! What a node does for operators: it obeys the admin log, and writes down what it does itself.
 //!
-//! Invariant: nothing that a node does waits for its note in the log. The log may have no majority at the
+//! Invariant: nothing that a node does waits for its note in a log. The log may have no majority at the
 //! moment when a daemon must be stopped.
 
-use std::collections::BTreeSet;
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use net_node::{MeshNode, NodeId};
 use net_reconcile::Reconciler;
-use net_redex::{ADMIN_LOG, Log, Logs, LogsError, Position, Settings};
+use net_redex::{ADMIN_LOG, EntryCheck, Logs, LogsError, NOTES_LOG, Settings};
 use net_types::{UnixMillis, lock};
 use net_wire::schema::Wire;
 use rand_core::{OsRng, RngCore};
@@ -19,22 +19,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use crate::follower::Follower;
 use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_REMAINING, MAX_WAITING_NOTES};
-use crate::record::{Command, MeshKey, Remaining, Statement};
-use crate::state::{Admin, Apart};
+use crate::record::{Command, Entry, MeshKey, Remaining, Statement};
 
 /// First wait until something is tried again, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// Time in which the leader says where the log ends.
-const END_TIME: Duration = Duration::from_secs(5);
+pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// Time between two looks at what a node in maintenance still has.
 const LOOK: Duration = Duration::from_millis(500);
 /// Time in which a report is read again.
 const READ_TIME: Duration = Duration::from_secs(30);
-/// Longest wait for a time of the wall clock, which people may set.
-const CLOCK_LOOK: Duration = Duration::from_secs(60);
-/// The wait while nothing changes by itself.
-const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Names what a node has not given away yet, such as `daemon resize`, each with the reason.
 pub type Remains =
@@ -63,8 +57,10 @@ struct Board {
     mesh: MeshKey,
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     due: watch::Sender<Option<UnixMillis>>,
-    /// What this node says, in order, and when it said the last thing.
+    /// What this node says for the log of notes and for the admin log, in order.
     notes: mpsc::Sender<Statement>,
+    reports: mpsc::Sender<Statement>,
+    /// When it said the last thing.
     last_ms: Arc<Mutex<u64>>,
 }
 
@@ -78,9 +74,11 @@ fn short(text: &str) -> String {
 }
 
 impl Operators {
-    /// Follows the log of a mesh, and tells `reconciler` what operators want of its nodes.
-    pub fn start(node: &MeshNode, logs: &Logs, reconciler: &Reconciler) -> Self {
-        let (notes, waiting) = mpsc::channel(MAX_WAITING_NOTES);
+    /// Follows the log of a mesh, and tells `reconciler` what operators want of its nodes. The node remembers
+    /// that in `file` for its next start.
+    pub fn start(node: &MeshNode, logs: &Logs, reconciler: &Reconciler, file: PathBuf) -> Self {
+        let (notes, waiting_notes) = mpsc::channel(MAX_WAITING_NOTES);
+        let (reports, waiting_reports) = mpsc::channel(MAX_WAITING_NOTES);
         let board = Board {
             node: node.clone(),
             logs: logs.clone(),
@@ -88,13 +86,30 @@ impl Operators {
             mesh: MeshKey::of(node),
             due: watch::Sender::default(),
             notes,
+            reports,
             last_ms: Arc::default(),
         };
+        let Board { logs, reconciler, mesh, due, .. } = board.clone();
+        let (own, paused, standing) =
+            (node.node_id(), reconciler.pause(), watch::Sender::default());
+        let follower = Follower { own, logs, reconciler, mesh, due, standing };
+        follower.remember(&file);
+        let changes = follower.standing.subscribe();
         let tasks = vec![
-            tokio::spawn(board.clone().follow()).abort_handle(),
-            tokio::spawn(board.clone().write(waiting)).abort_handle(),
+            tokio::spawn(follower.clone().keep(file, changes)).abort_handle(),
+            tokio::spawn(follower.follow(paused)).abort_handle(),
+            tokio::spawn(board.clone().write(NOTES_LOG, waiting_notes)).abort_handle(),
+            tokio::spawn(board.clone().write(ADMIN_LOG, waiting_reports)).abort_handle(),
         ];
         Self { board, tasks, reporter: None }
+    }
+
+    /// Accepts only entries with a valid signature for the mesh of a node, also those of newer programs.
+    pub fn entry_check(node: &MeshNode) -> EntryCheck {
+        let mesh = MeshKey::of(node);
+        Arc::new(move |event| {
+            Entry::from_newer(event.clone()).is_ok_and(|it| it.verify(mesh).is_ok())
+        })
     }
 
     /// Has the node say in the log when it has given everything away for a maintenance, or what it could not.
@@ -114,99 +129,34 @@ impl Operators {
 }
 
 impl Board {
-    /// Follows the log once there is one.
-    async fn follow(self) {
-        let mut gaps = BTreeSet::new();
-        loop {
-            let log = self.logs.listed(ADMIN_LOG, None).await;
-            self.follow_log(&log, &mut gaps).await;
-        }
-    }
-
-    /// Follows one log until another one has its name, or events were lost.
-    async fn follow_log(&self, log: &Log, gaps: &mut BTreeSet<u64>) {
-        // A node that starts while the mesh is frozen must not believe the first half of the log.
-        let end = timeout(END_TIME, log.end()).await.ok().and_then(Result::ok).unwrap_or(0);
-        let (mut admin, mut next) = (Admin::new(self.mesh), 0);
-        let mut events = log.tail(Position::Start);
-        let mut replaced = pin!(self.logs.listed(ADMIN_LOG, Some(log.id())));
-        loop {
-            let pause = if next >= end { self.obey(&admin) } else { FOREVER };
-            let batch = tokio::select! {
-                batch = events.next_batch() => batch,
-                () = tokio::time::sleep(pause) => continue,
-                _ = &mut replaced => return,
-            };
-            let batch = match batch {
-                Some(Ok(batch)) => batch,
-                failed => {
-                    tracing::debug!(target: "net::operators", ?failed, "cannot follow the admin log");
-                    tokio::time::sleep(PAUSES.0).await;
-                    events = log.tail(Position::Event(next));
-                    continue;
-                }
-            };
-            // The log keeps all events. If some are missing, it was recovered from an older copy.
-            let first = batch.front().map_or(next, |event| event.seq);
-            if first != next && gaps.insert(first) {
-                return;
-            }
-            for event in batch {
-                next = event.seq + 1;
-                match admin.apply(&event.data, event.time) {
-                    Some(applied) => {
-                        tracing::debug!(target: "net::operators", ?applied, "an entry of the admin log");
-                    }
-                    None => {
-                        tracing::warn!(target: "net::operators", seq = event.seq, "an unknown entry of the admin log");
-                    }
-                }
-            }
-        }
-    }
-
-    /// Does what the log says, and returns the time until that changes by itself.
-    fn obey(&self, admin: &Admin) -> Duration {
-        let now = wall_clock();
-        let (conditions, next) = admin.conditions(now);
-        let due = match admin.nodes().get(&self.node.node_id()) {
-            Some(Apart::Maintenance { drained_by, remaining: None, until }) if *until > now => {
-                Some(*drained_by)
-            }
-            Some(_) | None => None,
-        };
-        self.reconciler.set_conditions(conditions);
-        self.due.send_if_modified(|known| std::mem::replace(known, due) != due);
-        let pause = next.map(|next| Duration::from_millis(next.0.saturating_sub(now.0)));
-        pause.map_or(FOREVER, |pause| pause.min(CLOCK_LOOK))
-    }
-
     /// Says something as this node, once the log takes it.
     fn say(&self, command: Command) {
         // Others take only what is newer than the last statement.
         let mut last_ms = lock(&self.last_ms);
         *last_ms = wall_clock().0.max(*last_ms + 1);
         let (node, nonce) = (self.node.node_id().0, OsRng.next_u64());
+        let queue =
+            if matches!(command, Command::Note { .. }) { &self.notes } else { &self.reports };
         let statement = Statement { at_ms: *last_ms, nonce, node, command };
-        if let Err(error) = self.notes.try_send(statement) {
-            tracing::warn!(target: "net::operators", %error, "a note for the admin log was dropped");
+        if let Err(error) = queue.try_send(statement) {
+            tracing::warn!(target: "net::operators", %error, "a note for the audit was dropped");
         }
     }
 
     /// Appends what this node says, in order. Tries again until the log takes it.
-    async fn write(self, mut notes: mpsc::Receiver<Statement>) {
+    async fn write(self, log: &str, mut notes: mpsc::Receiver<Statement>) {
         while let Some(statement) = notes.recv().await {
             let mut pause = PAUSES.0;
-            while let Err(error) = self.append(&statement).await {
-                tracing::debug!(target: "net::operators", %error, "the admin log takes no notes yet");
+            while let Err(error) = self.append(log, &statement).await {
+                tracing::debug!(target: "net::operators", log, %error, "a log takes no notes yet");
                 tokio::time::sleep(pause).await;
                 pause = (2 * pause).min(PAUSES.1);
             }
         }
     }
 
-    async fn append(&self, statement: &Statement) -> Result<(), LogsError> {
-        let log = self.logs.open_or_create(ADMIN_LOG, Settings::default()).await?;
+    async fn append(&self, log: &str, statement: &Statement) -> Result<(), LogsError> {
+        let log = self.logs.open_or_create(log, Settings::default()).await?;
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
         let entry = statement.seal(self.mesh, self.node.entity_id(), sign);
         log.append(entry.to_bytes()).await.map(drop)
@@ -216,15 +166,23 @@ impl Board {
     async fn report(self, remains: Remains) {
         let mut due = self.due.subscribe();
         loop {
-            let Ok(until) = due.wait_for(Option::is_some).await.map(|due| *due) else { return };
+            if due.wait_for(Option::is_some).await.is_err() {
+                return;
+            }
+            // The maintenance may have ended while the node was off.
+            let conditions = self.reconciler.current_conditions().await;
+            let Some(until) = *due.borrow() else { continue };
             let remaining = remains().await;
-            if !remaining.is_empty() && until.is_some_and(|until| wall_clock() < until) {
+            if !remaining.is_empty() && wall_clock() < until {
                 tokio::time::sleep(LOOK).await;
                 continue;
             }
             let remaining = remaining.iter().take(MAX_REMAINING);
-            let remaining =
-                remaining.map(|(what, why)| Remaining { what: short(what), why: short(why) });
+            let frozen = conditions.freeze.as_ref().map(ToString::to_string);
+            let remaining = remaining.map(|(what, why)| Remaining {
+                what: short(what),
+                why: short(frozen.as_ref().unwrap_or(why)),
+            });
             self.say(Command::Drained { remaining: remaining.collect() });
             // It is read here again. Until then, there is nothing new to say.
             let _ = timeout(READ_TIME, due.wait_for(Option::is_none)).await;

@@ -1,10 +1,14 @@
 //! The admin log for programs of operators: they read it, and append what their operator signs.
+//!
+//! Invariants: no wait for an answer of the mesh is longer than the patience of the caller. A command that
+//! would be refused goes to the log of notes, so that it does not stay in the admin log for ever.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use net_crypto::EntityKeypair;
 use net_node::{MeshNode, NodeId};
-use net_redex::{ADMIN_LOG, Event, Log, Logs, LogsError, Position, Settings, Tail};
+use net_redex::{ADMIN_LOG, Event, Log, Logs, LogsError, NOTES_LOG, Position, Settings, Tail};
 use net_wire::schema::Wire;
 use rand_core::{OsRng, RngCore};
 use tokio::time::timeout;
@@ -12,32 +16,110 @@ use tokio::time::timeout;
 use crate::board::wall_clock;
 use crate::record::{Command, MeshKey, Statement};
 use crate::state::Admin;
-use crate::verdict::Applied;
+use crate::verdict::{Applied, Verdict};
 
 /// Time between two looks for a log that does not exist.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// The admin log of a mesh, as one program follows it.
-pub struct AdminLog {
+/// One log, which a mesh has only after its first entry.
+struct Source {
     logs: Logs,
-    mesh: MeshKey,
+    name: &'static str,
+    patience: Duration,
     log: Option<Log>,
+    /// The events that the log had when it was opened, and the first one of them that is not taken yet.
+    old: Option<Tail>,
+    ahead: Option<Event>,
     tail: Option<Tail>,
-    admin: Admin,
     /// Sequence number of the next event.
     next: u64,
 }
 
-impl AdminLog {
-    /// Opens the log, and reads nothing yet. A mesh has none before its first entry.
-    pub async fn open(node: &MeshNode, logs: &Logs) -> Result<Self, LogsError> {
-        let log = match logs.open(ADMIN_LOG).await {
-            Ok(log) => Some(log),
-            Err(LogsError::NotFound { .. }) => None,
-            Err(error) => return Err(error),
+async fn within<T>(
+    patience: Duration,
+    work: impl Future<Output = Result<T, LogsError>>,
+) -> Result<T, LogsError> {
+    let late = |_| Err(LogsError::Timeout(format!("waited for {patience:?}")));
+    timeout(patience, work).await.unwrap_or_else(late)
+}
+
+async fn find(logs: &Logs, name: &str) -> Result<Option<Log>, LogsError> {
+    match logs.open(name).await {
+        Err(LogsError::NotFound { .. }) => Ok(None),
+        log => log.map(Some),
+    }
+}
+
+impl Source {
+    async fn open(logs: &Logs, name: &'static str, patience: Duration) -> Result<Self, LogsError> {
+        let opened = within(patience, async {
+            let Some(log) = find(logs, name).await? else { return Ok(None) };
+            Ok(Some((log.read(Position::Start).await?, log)))
+        });
+        let ((old, log), logs) = (opened.await?.unzip(), logs.clone());
+        Ok(Self { logs, name, patience, log, old, ahead: None, tail: None, next: 0 })
+    }
+
+    /// The next one of the old events. It stays the next one until it is taken.
+    async fn peek(&mut self) -> Result<Option<&Event>, LogsError> {
+        if let (None, Some(old)) = (&self.ahead, &mut self.old) {
+            self.ahead = within(self.patience, async { old.next().await.transpose() }).await?;
+            self.next = self.ahead.as_ref().map_or(self.next, |event| event.seq + 1);
+        }
+        Ok(self.ahead.as_ref())
+    }
+
+    /// Takes the next one of the old events.
+    async fn take(&mut self) -> Result<Option<Event>, LogsError> {
+        self.peek().await?;
+        Ok(self.ahead.take())
+    }
+
+    /// Waits for the next event after the old ones, and for the log if there is none yet.
+    async fn wait(&mut self) -> Result<Event, LogsError> {
+        loop {
+            if let Some(log) = &self.log {
+                let tail = self.tail.get_or_insert_with(|| log.tail(Position::Event(self.next)));
+                let event = tail.next().await.ok_or(LogsError::Stopping)??;
+                self.next = event.seq + 1;
+                return Ok(event);
+            }
+            tokio::time::sleep(LOOK).await;
+            self.log = find(&self.logs, self.name).await?;
+        }
+    }
+
+    async fn append(&mut self, entry: Bytes) -> Result<u64, LogsError> {
+        let log = match self.log.clone() {
+            Some(log) => log,
+            None => self.logs.open_or_create(self.name, Settings::default()).await?,
         };
-        let mesh = MeshKey::of(node);
-        Ok(Self { logs: logs.clone(), mesh, log, tail: None, admin: Admin::new(mesh), next: 0 })
+        self.log.insert(log).append(entry).await
+    }
+}
+
+/// The log of notes, for [`AdminLog::audit`].
+pub struct Notes(Source);
+
+impl Notes {
+    /// Opens the log.
+    pub async fn open(logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
+        Source::open(logs, NOTES_LOG, patience).await.map(Self)
+    }
+}
+
+/// The admin log of a mesh, as one program follows it.
+pub struct AdminLog {
+    mesh: MeshKey,
+    source: Source,
+    admin: Admin,
+}
+
+impl AdminLog {
+    /// Opens the log, and reads nothing yet. The mesh has `patience` for each answer.
+    pub async fn open(node: &MeshNode, logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
+        let (mesh, source) = (MeshKey::of(node), Source::open(logs, ADMIN_LOG, patience).await?);
+        Ok(Self { mesh, source, admin: Admin::new(mesh) })
     }
 
     /// What the entries mean that were read.
@@ -45,76 +127,86 @@ impl AdminLog {
         &self.admin
     }
 
-    fn take(&mut self, event: &Event) -> Option<Applied> {
-        self.next = event.seq + 1;
-        self.admin.apply(&event.data, event.time)
+    /// Reads the entries that the log had when it was opened.
+    pub async fn read(&mut self) -> Result<(), LogsError> {
+        self.audit(None, drop).await
     }
 
-    /// Reads the entries that the log has now, and gives each to `see`.
-    pub async fn read(&mut self, mut see: impl FnMut(Applied)) -> Result<(), LogsError> {
-        let Some(log) = &self.log else { return Ok(()) };
-        let mut events = log.read(Position::Event(self.next)).await?;
-        self.tail = None;
-        while let Some(event) = events.next().await {
-            if let Some(applied) = self.take(&event?) {
-                see(applied);
+    /// Reads these entries and those of `notes` in the order of their times, and gives each to `see`.
+    pub async fn audit(
+        &mut self,
+        mut notes: Option<&mut Notes>,
+        mut see: impl FnMut(Applied),
+    ) -> Result<(), LogsError> {
+        loop {
+            let entry = self.source.take().await?;
+            let is_earlier = |note: &Event| entry.as_ref().is_none_or(|it| note.time < it.time);
+            while let Some(Notes(notes)) = &mut notes
+                && notes.peek().await?.is_some_and(is_earlier)
+                && let Some(note) = notes.take().await?
+            {
+                self.admin.note(&note.data, note.time).into_iter().for_each(&mut see);
+            }
+            let Some(entry) = entry else { return Ok(()) };
+            self.admin.apply(&entry.data, entry.time).into_iter().for_each(&mut see);
+        }
+    }
+
+    /// Waits for the next entry of this log or of `notes`, after both were read. Can be cancelled.
+    pub async fn next(&mut self, mut notes: Option<&mut Notes>) -> Result<Applied, LogsError> {
+        loop {
+            let note = async {
+                match &mut notes {
+                    Some(Notes(notes)) => notes.wait().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let applied = tokio::select! {
+                biased;
+                entry = self.source.wait() => entry.map(|it| self.admin.apply(&it.data, it.time))?,
+                note = note => note.map(|it| self.admin.note(&it.data, it.time))?,
+            };
+            if let Some(applied) = applied {
+                return Ok(applied);
             }
         }
-        Ok(())
-    }
-
-    /// The next entry, or nothing if none comes in time.
-    pub async fn next(&mut self, time: Duration) -> Result<Option<Applied>, LogsError> {
-        let Some(log) = &self.log else {
-            tokio::time::sleep(time).await;
-            return Ok(None);
-        };
-        let tail = self.tail.get_or_insert_with(|| log.tail(Position::Event(self.next)));
-        match timeout(time, tail.next()).await {
-            Err(_) => Ok(None),
-            Ok(Some(event)) => Ok(self.take(&event?)),
-            Ok(None) => Err(LogsError::Stopping),
-        }
-    }
-
-    /// Waits until the mesh has a log, for programs that follow it.
-    pub async fn created(&mut self) -> Result<(), LogsError> {
-        while self.log.is_none() {
-            match self.logs.open(ADMIN_LOG).await {
-                Ok(log) => self.log = Some(log),
-                Err(LogsError::NotFound { .. }) => tokio::time::sleep(LOOK).await,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
     }
 
     /// Has an operator command something, and returns what becomes of it. `node` is the node that the
-    /// operator's program is connected to.
+    /// operator's program is connected to. The log must have been read.
     pub async fn command(
         &mut self,
         keys: &EntityKeypair,
         node: NodeId,
         command: Command,
     ) -> Result<Applied, LogsError> {
-        let log = match &self.log {
-            Some(log) => log.clone(),
-            None => self.logs.open_or_create(ADMIN_LOG, Settings::default()).await?,
-        };
-        self.log = Some(log.clone());
-        let (at_ms, nonce) = (wall_clock().0, OsRng.next_u64());
-        let statement = Statement { at_ms, nonce, node: node.0, command };
-        let entry = statement.sign(self.mesh, keys);
-        let id = entry.id(self.mesh);
-        let end = log.append(entry.to_bytes()).await? + 1;
-        self.tail = None;
-        let mut events = log.tail(Position::Event(self.next));
-        while self.next < end {
-            let Some(event) = events.next().await else { break };
-            if let Some(applied) = self.take(&event?).filter(|applied| applied.id == id) {
-                return Ok(applied);
+        // Nodes cannot read an entry with a text that is too long.
+        command
+            .check()
+            .map_err(|error| LogsError::Settings(format!("invalid command: {error}")))?;
+        let (now, nonce, patience) = (wall_clock(), OsRng.next_u64(), self.source.patience);
+        let entry = Statement { at_ms: now.0, nonce, node: node.0, command }.sign(self.mesh, keys);
+        let (id, entry) = (entry.id(self.mesh), entry.to_bytes());
+        let tried = self.admin.try_out(&entry, now);
+        if let Some(refused) = tried.filter(|it| matches!(it.verdict, Verdict::Refused(_))) {
+            let noted = within(patience, async {
+                let notes = self.source.logs.open_or_create(NOTES_LOG, Settings::default()).await?;
+                notes.append(entry).await
+            });
+            if let Err(error) = noted.await {
+                tracing::warn!(target: "net::operators", %error, "the audit lacks a refused command");
             }
+            return Ok(refused);
         }
-        Err(LogsError::Timeout("the command is in the log, and cannot be read yet".to_owned()))
+        let applied = async {
+            self.source.append(entry).await?;
+            loop {
+                let applied = self.next(None).await?;
+                if applied.id == id {
+                    return Ok(applied);
+                }
+            }
+        };
+        within(patience, applied).await
     }
 }

@@ -2,22 +2,26 @@
 //!
 //! What they command is in one replicated log, `sys/admin`. Each entry is signed. Every node that stores logs
 //! follows it ([`Operators`]) and obeys what [`Admin`] makes of it. Programs of operators append entries with
-//! [`AdminLog`].
+//! [`AdminLog`]. What only the audit shows, notes of nodes and refused commands, is in `sys/notes`, which drops
+//! old events.
 //!
-//! Invariants: the log is created by its first entry, and keeps all of them. Before that, a node sends nothing
-//! for it. No node asks another one whether a command holds: each checks the signatures itself.
+//! Invariants: the admin log is created by its first entry, and keeps all of them. Before that, a node sends
+//! nothing for it after its start. No node asks another one whether a command holds: each checks the signatures
+//! itself.
 
 mod board;
 mod client;
+mod follower;
 pub mod limits;
 mod record;
+mod standing;
 mod state;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
 pub use board::{Operators, Remains};
-pub use client::AdminLog;
+pub use client::{AdminLog, Notes};
 pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
-pub use state::{Admin, Apart, Waiting};
+pub use state::{Admin, Maintenance, Waiting};
 pub use verdict::{Applied, Author, Refusal, Verdict};

@@ -6,8 +6,8 @@ use core::time::Duration;
 pub const MAX_OPERATORS: usize = 64;
 /// Bytes of an operator's name.
 pub const MAX_OPERATOR_NAME_BYTES: usize = 64;
-/// Nodes that are cordoned or in maintenance at once. With what cannot move away from them, 100 MB of memory on
-/// every node in the worst case, and 1 MB usually.
+/// Nodes that are cordoned at once, and nodes in maintenance. With what cannot move away from them, 100 MB of
+/// memory on every node in the worst case, and 1 MB usually.
 pub const MAX_NODES_APART: usize = 1_024;
 /// Bytes of a reason, a note or a name in an entry.
 pub const MAX_ADMIN_TEXT_BYTES: usize = 1_000;
@@ -29,3 +29,10 @@ pub const SIGNATURE_TIME: Duration = Duration::from_secs(600);
 pub const MAX_FREEZE: Duration = Duration::from_secs(24 * 3_600);
 /// Longest maintenance. While it lasts, replicas on the node are not replaced.
 pub const MAX_MAINTENANCE: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Time from the report of a lost key to the removal of its operator. Any operator can cancel it meanwhile, so
+/// it must include a working day's look at the health of the mesh.
+pub const LOST_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
+/// Time for which a node that starts looks for the admin log, and again for which it reads it, before it
+/// changes something without it. Repairs and commands wait so long only if a majority of that log or of the
+/// list of logs is offline.
+pub const START_READ_TIME: Duration = Duration::from_secs(5);

@@ -75,7 +75,7 @@ choice! {
             /// The node.
             node: u64,
         } = 3,
-        /// A node is in service again.
+        /// A cordon ends. A maintenance of the node continues.
         Uncordon {
             /// The node.
             node: u64,
@@ -89,7 +89,7 @@ choice! {
             /// Milliseconds after which the node says what it could not give away.
             drain_ms: u64,
         } = 5,
-        /// A node is in service again.
+        /// A maintenance ends. A cordon of the node continues.
         ExitMaintenance {
             /// The node.
             node: u64,
@@ -120,6 +120,16 @@ choice! {
             /// What was done.
             text: String [MAX_ADMIN_TEXT_BYTES],
         } = 11,
+        /// An operator has lost their key, and is removed after a day. Everyone in the mesh may report that.
+        LoseOperator {
+            /// The person's name.
+            name: String [MAX_ADMIN_TEXT_BYTES],
+        } = 12,
+        /// An operator whose key was reported as lost stays.
+        KeepOperator {
+            /// The person's name.
+            name: String [MAX_ADMIN_TEXT_BYTES],
+        } = 13,
     }
 }
 

@@ -10,20 +10,24 @@
 //! | none | every node of the mesh | every node of the mesh |
 //! | one | the operator | the operator |
 //! | two or more | one operator | two different operators |
+//!
+//! A lost key could end these rules for ever. So every node may report one. Its operator is removed after
+//! [`LOST_KEY_TIME`], unless one operator cancels that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use net_crypto::check_entity_id;
-use net_reconcile::{Conditions, Freeze, Service};
+use net_reconcile::{Conditions, Freeze};
 use net_types::{EntityId, NodeId, UnixMillis};
 
 use crate::limits::{
-    MAX_FREEZE, MAX_MAINTENANCE, MAX_NODES_APART, MAX_OPERATOR_NAME_BYTES, MAX_OPERATORS,
-    MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
+    LOST_KEY_TIME, MAX_FREEZE, MAX_MAINTENANCE, MAX_NODES_APART, MAX_OPERATOR_NAME_BYTES,
+    MAX_OPERATORS, MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
 };
 use crate::record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
+use crate::standing::{LostKey, Standing, StandingFreeze, StandingMaintenance};
 use crate::verdict::{Applied, Author, Refusal, Verdict};
 
 /// Time for which an entry is remembered: as long as its copies are fresh, by any clock.
@@ -40,33 +44,32 @@ pub struct Waiting {
     pub until: UnixMillis,
 }
 
-/// How a node is apart from the others.
+/// The maintenance of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Apart {
-    /// It gets nothing new.
-    Cordoned,
-    /// It is in maintenance.
-    Maintenance {
-        /// Until when its replicas are not replaced.
-        until: UnixMillis,
-        /// When it says what it could not give away.
-        drained_by: UnixMillis,
-        /// What it could not give away, once it has said so.
-        remaining: Option<Vec<Remaining>>,
-    },
+pub struct Maintenance {
+    /// Until when its replicas are not replaced.
+    pub until: UnixMillis,
+    /// When it says what it could not give away.
+    pub drained_by: UnixMillis,
+    /// What it could not give away, once it has said so.
+    pub remaining: Option<Vec<Remaining>>,
 }
 
 /// See the module.
+#[derive(Clone)]
 pub struct Admin {
     mesh: MeshKey,
     operators: BTreeMap<String, EntityId>,
     freeze: Option<Freeze>,
-    nodes: BTreeMap<NodeId, Apart>,
+    /// Operators whose keys are reported as lost, and when they are removed.
+    lost: BTreeMap<String, UnixMillis>,
+    cordons: BTreeSet<NodeId>,
+    maintenances: BTreeMap<NodeId, Maintenance>,
     waiting: BTreeMap<EntryId, Waiting>,
     /// Recent commands, and until when they are remembered.
     seen: BTreeMap<EntryId, u64>,
-    /// When each node spoke last, by its own clock. An older note is a copy.
-    heard: BTreeMap<NodeId, u64>,
+    /// When each node wrote its last note and its last report, by its own clock. An older one is a copy.
+    heard: BTreeMap<(NodeId, bool), u64>,
 }
 
 fn after(now: UnixMillis, time: u64) -> UnixMillis {
@@ -85,7 +88,9 @@ impl Admin {
             mesh,
             operators: BTreeMap::new(),
             freeze: None,
-            nodes: BTreeMap::new(),
+            lost: BTreeMap::new(),
+            cordons: BTreeSet::new(),
+            maintenances: BTreeMap::new(),
             waiting: BTreeMap::new(),
             seen: BTreeMap::new(),
             heard: BTreeMap::new(),
@@ -97,9 +102,26 @@ impl Admin {
         &self.operators
     }
 
-    /// The nodes that are cordoned or in maintenance, as of the last event.
-    pub fn nodes(&self) -> &BTreeMap<NodeId, Apart> {
-        &self.nodes
+    /// When an operator is removed whose key is reported as lost.
+    pub fn removal_of(&self, name: &str) -> Option<UnixMillis> {
+        self.lost.get(name).copied()
+    }
+
+    /// The nodes that are cordoned.
+    pub fn cordons(&self) -> &BTreeSet<NodeId> {
+        &self.cordons
+    }
+
+    /// The nodes in maintenance, as of the last event.
+    pub fn maintenances(&self) -> &BTreeMap<NodeId, Maintenance> {
+        &self.maintenances
+    }
+
+    /// The state at a time after the last event, without what has expired since.
+    pub fn at(&self, now: UnixMillis) -> Self {
+        let mut later = self.clone();
+        later.expire(now);
+        later
     }
 
     /// The commands that wait for a second signature, with the names of their authors.
@@ -111,29 +133,63 @@ impl Admin {
 
     /// What holds at a time after the last event, and when that changes by itself.
     pub fn conditions(&self, now: UnixMillis) -> (Conditions, Option<UnixMillis>) {
-        let mut next = None::<UnixMillis>;
-        let mut lasts = |until: UnixMillis| {
-            let is_on = until > now;
-            if is_on {
-                next = Some(next.map_or(until, |next| next.min(until)));
-            }
-            is_on
+        self.standing().conditions(now)
+    }
+
+    /// The commands that are in force, without their place in the log.
+    pub(crate) fn standing(&self) -> Standing {
+        let freeze =
+            |Freeze { reason, by, until }| StandingFreeze { reason, by, until_ms: until.0 };
+        let maintenance = |(node, it): (&NodeId, &Maintenance)| StandingMaintenance {
+            node: *node,
+            until_ms: it.until.0,
+            report_ms: it.remaining.is_none().then_some(it.drained_by.0),
         };
-        let freeze = self.freeze.clone().filter(|freeze| lasts(freeze.until));
-        let service = |(node, apart): (&NodeId, &Apart)| match apart {
-            Apart::Cordoned => Some((*node, Service::Cordoned)),
-            Apart::Maintenance { until, .. } => {
-                lasts(*until).then_some((*node, Service::Maintenance { until: *until }))
-            }
-        };
-        let nodes = self.nodes.iter().filter_map(service).collect();
-        (Conditions { freeze, nodes }, next)
+        let lost =
+            |(name, at): (&String, &UnixMillis)| LostKey { name: name.clone(), until_ms: at.0 };
+        Standing {
+            freeze: self.freeze.clone().map(freeze),
+            cordons: self.cordons.iter().copied().collect(),
+            maintenances: self.maintenances.iter().map(maintenance).collect(),
+            lost: self.lost.iter().map(lost).collect(),
+            ..Standing::default()
+        }
+    }
+
+    /// What would become of a new entry. Changes nothing.
+    ///
+    /// This also refuses a first operator who does not sign with their own key. That guards against a typing
+    /// error. It is no rule of the log, whose older entries must keep their meaning.
+    pub(crate) fn try_out(&self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
+        let mut trial = self.at(now);
+        let is_first = trial.operators.is_empty();
+        let (mut applied, (entry, _)) = (trial.apply(event, now)?, Entry::read(event).ok()?);
+        if is_first && trial.operators.values().any(|key| *key != entry.signer) {
+            applied.verdict = Verdict::Refused(Refusal::NoProof);
+        }
+        Some(applied)
+    }
+
+    /// Takes an event of the log of notes, for the audit. No command there has an effect.
+    pub(crate) fn note(&mut self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
+        if let (_, Statement { command: Command::Note { .. }, .. }) = Entry::read(event).ok()? {
+            return self.take(event, now);
+        }
+        let mut applied = self.try_out(event, now)?;
+        if !matches!(applied.verdict, Verdict::Refused(_)) {
+            applied.verdict = Verdict::Refused(Refusal::NotInLog);
+        }
+        Some(applied)
     }
 
     /// Takes the next event of the log, which was appended at a time. Returns nothing for an event that is no
     /// entry, or one that only newer programs understand.
     pub fn apply(&mut self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
         self.expire(now);
+        self.take(event, now)
+    }
+
+    fn take(&mut self, event: &Bytes, now: UnixMillis) -> Option<Applied> {
         let (entry, statement) = Entry::read(event).ok()?;
         let (id, node) = (entry.id(self.mesh), NodeId(statement.node));
         let by = match self.operator_of(&entry.signer) {
@@ -141,12 +197,15 @@ impl Admin {
             Some(name) if !statement.command.is_of_node() => Author::Operator(name.to_owned()),
             Some(_) | None => Author::Node(node),
         };
-        let at = UnixMillis(statement.at_ms);
+        // A node may have waited until the log took its note. Other entries have the time of the log.
+        let at =
+            if statement.command.is_of_node() { now.min(UnixMillis(statement.at_ms)) } else { now };
         let mut completes = None;
         let judged = match entry.verify(self.mesh) {
             Err(_) => Err(Refusal::Signature),
             Ok(()) => self.judge((id, entry.signer), &statement, now, &mut completes),
         };
+        let by = if judged == Err(Refusal::Signature) { Author::Unknown } else { by };
         let verdict = judged.unwrap_or_else(Verdict::Refused);
         Some(Applied { id, at, by, node, command: statement.command, completes, verdict })
     }
@@ -156,10 +215,11 @@ impl Admin {
         self.seen.retain(|_, until| *until > now.0);
         self.waiting.retain(|_, waiting| waiting.until > now);
         self.freeze.take_if(|freeze| freeze.until <= now);
-        self.nodes.retain(|_, apart| match apart {
-            Apart::Cordoned => true,
-            Apart::Maintenance { until, .. } => *until > now,
-        });
+        self.maintenances.retain(|_, maintenance| maintenance.until > now);
+        for (name, _) in self.lost.iter().filter(|(_, at)| **at <= now) {
+            self.operators.remove(name);
+        }
+        self.lost.retain(|_, at| *at > now);
     }
 
     fn operator_of(&self, key: &EntityId) -> Option<&str> {
@@ -190,9 +250,14 @@ impl Admin {
         if self.seen.len() >= MAX_RECENT_COMMANDS {
             return Err(Refusal::Busy);
         }
-        if !self.operators.is_empty() && self.operator_of(&signer).is_none() {
+        if self.operator_of(&signer).is_none() {
             // It takes no place in the memory: its copies are refused in the same way.
-            return Err(self.not_operator());
+            if self.needed(&statement.command) > 0 {
+                return Err(self.not_operator());
+            }
+            if !self.operators.is_empty() {
+                self.check(&statement.command)?;
+            }
         }
         self.seen.insert(id, now.0.saturating_add(MEMORY_MS));
         if let Command::Sign { entry } = &statement.command {
@@ -227,6 +292,7 @@ impl Admin {
             | Command::Thaw {}
             | Command::AddOperator { .. }
             | Command::RemoveOperator { .. } => self.operators.len().min(2),
+            Command::LoseOperator { .. } => 0,
             _ => self.operators.len().min(1),
         }
     }
@@ -237,17 +303,18 @@ impl Admin {
         if signer.node_id() != node {
             return Err(Refusal::Signature);
         }
-        if self.heard.get(&node).is_some_and(|last| *last >= statement.at_ms) {
+        let kind = (node, matches!(statement.command, Command::Note { .. }));
+        if self.heard.get(&kind).is_some_and(|last| *last >= statement.at_ms) {
             return Err(Refusal::Repeated);
         }
-        if self.heard.len() >= MAX_RECENT_COMMANDS && !self.heard.contains_key(&node) {
+        if self.heard.len() >= MAX_RECENT_COMMANDS && !self.heard.contains_key(&kind) {
             self.heard.pop_first();
         }
-        self.heard.insert(node, statement.at_ms);
-        if let (Command::Drained { remaining: new }, Some(Apart::Maintenance { remaining, .. })) =
-            (&statement.command, self.nodes.get_mut(&node))
+        self.heard.insert(kind, statement.at_ms);
+        if let (Command::Drained { remaining }, Some(maintenance)) =
+            (&statement.command, self.maintenances.get_mut(&node))
         {
-            *remaining = Some(new.clone());
+            maintenance.remaining = Some(remaining.clone());
         }
         Ok(())
     }
@@ -277,21 +344,36 @@ impl Admin {
 
     /// Refuses a command that cannot have an effect now.
     fn check(&self, command: &Command) -> Result<(), Refusal> {
+        let is_cordoned = |node: &u64| self.cordons.contains(&NodeId(*node));
+        let is_maintained = |node: &u64| self.maintenances.contains_key(&NodeId(*node));
         match command {
             Command::AddOperator { name, key } => self.check_operator(name, key),
-            Command::RemoveOperator { name } if !self.operators.contains_key(name) => {
+            Command::RemoveOperator { name }
+            | Command::LoseOperator { name }
+            | Command::KeepOperator { name }
+                if !self.operators.contains_key(name) =>
+            {
                 Err(Refusal::NoOperator(name.clone()))
             }
-            Command::Cordon { node } | Command::EnterMaintenance { node, .. }
-                if self.nodes.len() >= MAX_NODES_APART
-                    && !self.nodes.contains_key(&NodeId(*node)) =>
-            {
-                Err(Refusal::Full("nodes out of service"))
+            Command::LoseOperator { name } if self.lost.contains_key(name) => {
+                Err(Refusal::Lost(name.clone()))
             }
-            Command::Uncordon { node } => match self.nodes.get(&NodeId(*node)) {
-                Some(Apart::Maintenance { .. }) => Err(Refusal::InMaintenance),
-                Some(Apart::Cordoned) | None => Ok(()),
-            },
+            Command::KeepOperator { name } if !self.lost.contains_key(name) => {
+                Err(Refusal::NotLost(name.clone()))
+            }
+            Command::Cordon { node }
+                if self.cordons.len() >= MAX_NODES_APART && !is_cordoned(node) =>
+            {
+                Err(Refusal::Full("cordoned nodes"))
+            }
+            Command::EnterMaintenance { node, .. }
+                if self.maintenances.len() >= MAX_NODES_APART && !is_maintained(node) =>
+            {
+                Err(Refusal::Full("nodes in maintenance"))
+            }
+            Command::Uncordon { node } if is_maintained(node) && !is_cordoned(node) => {
+                Err(Refusal::InMaintenance)
+            }
             Command::EnterMaintenance { for_ms, .. } => check_time(*for_ms, MAX_MAINTENANCE),
             Command::Freeze { ttl_ms, .. } => check_time(*ttl_ms, MAX_FREEZE),
             _ => Ok(()),
@@ -326,17 +408,27 @@ impl Admin {
             }
             Command::RemoveOperator { name } => {
                 self.operators.remove(&name);
+                self.lost.remove(&name);
+            }
+            Command::LoseOperator { name } => {
+                self.lost.insert(name, after(now, LOST_KEY_TIME.as_millis() as u64));
+            }
+            Command::KeepOperator { name } => {
+                self.lost.remove(&name);
             }
             Command::Cordon { node } => {
-                self.nodes.entry(NodeId(node)).or_insert(Apart::Cordoned);
+                self.cordons.insert(NodeId(node));
             }
-            Command::Uncordon { node } | Command::ExitMaintenance { node } => {
-                self.nodes.remove(&NodeId(node));
+            Command::Uncordon { node } => {
+                self.cordons.remove(&NodeId(node));
             }
             Command::EnterMaintenance { node, for_ms, drain_ms } => {
                 let (until, drained_by) = (after(now, for_ms), after(now, drain_ms));
-                let apart = Apart::Maintenance { until, drained_by, remaining: None };
-                self.nodes.insert(NodeId(node), apart);
+                let maintenance = Maintenance { until, drained_by, remaining: None };
+                self.maintenances.insert(NodeId(node), maintenance);
+            }
+            Command::ExitMaintenance { node } => {
+                self.maintenances.remove(&NodeId(node));
             }
             Command::Freeze { reason, ttl_ms } => {
                 self.freeze = Some(Freeze { reason, by, until: after(now, ttl_ms) });

@@ -9,10 +9,13 @@ use net_types::{NodeId, UnixMillis};
 use net_wire::schema::Wire;
 use proptest::prelude::*;
 
-use crate::limits::{COMMAND_FRESHNESS, MAX_FREEZE, MAX_WAITING_COMMANDS, SIGNATURE_TIME};
+use crate::limits::{
+    COMMAND_FRESHNESS, LOST_KEY_TIME, MAX_FREEZE, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
+};
 use crate::record::{Command, EntryId, MeshKey, Remaining, Statement};
-use crate::state::{Admin, Apart};
-use crate::verdict::{Applied, Refusal, Verdict};
+use crate::standing::Standing;
+use crate::state::Admin;
+use crate::verdict::{Applied, Author, Refusal, Verdict};
 
 const MESH: MeshKey = MeshKey([7; 32]);
 const START: u64 = 1_800_000_000_000;
@@ -211,9 +214,7 @@ fn a_maintenance_ends_by_itself_and_keeps_the_report_of_its_node() {
     world.now += 10 * MINUTE;
     assert!(done(&world.take(&report(START, 40))));
     assert_eq!(refused(&world.take(&report(START, 40))), Refusal::Repeated);
-    let Some(Apart::Maintenance { remaining, .. }) = world.admin.nodes().get(&node) else {
-        panic!("no maintenance")
-    };
+    let remaining = &world.admin.maintenances()[&node].remaining;
     assert_eq!(remaining.as_deref(), Some(&[left][..]));
     let (conditions, next) = world.admin.conditions(UnixMillis(world.now));
     let until = UnixMillis(START + 60 * MINUTE);
@@ -221,7 +222,119 @@ fn a_maintenance_ends_by_itself_and_keeps_the_report_of_its_node() {
     assert_eq!(next, Some(until));
     assert!(world.admin.conditions(until).0.nodes.is_empty());
     assert!(done(&world.says(1, Command::ExitMaintenance { node: node.0 })));
-    assert!(world.admin.nodes().is_empty());
+    assert!(world.admin.maintenances().is_empty());
+}
+
+#[test]
+fn a_cordon_and_a_maintenance_do_not_end_each_other() {
+    let (node, cordon) = (3, Command::Cordon { node: 3 });
+    let enter = Command::EnterMaintenance { node, for_ms: MINUTE, drain_ms: MINUTE };
+    let service = |world: &World, after: u64| {
+        world.admin.conditions(UnixMillis(world.now + after)).0.nodes.get(&NodeId(node)).copied()
+    };
+    for order in [[&cordon, &enter], [&enter, &cordon]] {
+        for (end, left) in [
+            (Command::ExitMaintenance { node }, Service::Cordoned),
+            (
+                Command::Uncordon { node },
+                Service::Maintenance { until: UnixMillis(START + MINUTE) },
+            ),
+        ] {
+            let mut world = World::with(&[1]);
+            assert!(order.iter().all(|command| done(&world.says(1, (*command).clone()))));
+            assert!(matches!(service(&world, 0), Some(Service::Maintenance { .. })));
+            assert_eq!(service(&world, MINUTE), Some(Service::Cordoned), "the maintenance expires");
+            assert!(done(&world.says(1, end)));
+            assert_eq!(service(&world, 0), Some(left));
+        }
+    }
+}
+
+#[test]
+fn an_operator_with_a_lost_key_is_removed_after_a_day_unless_an_operator_objects() {
+    let lose = || Command::LoseOperator { name: "2".to_owned() };
+    let keep = || Command::KeepOperator { name: "2".to_owned() };
+    let warnings = |world: &World| world.admin.conditions(UnixMillis(world.now)).0.warnings.len();
+    let day = LOST_KEY_TIME.as_millis() as u64;
+    for (operators, objector) in [(&[2][..], 2), (&[1, 2], 1)] {
+        let mut world = World::with(operators);
+        let report = world.entry(5, lose());
+        assert!(done(&world.take(&report)) && warnings(&world) == 1);
+        assert!(matches!(refused(&world.says(5, keep())), Refusal::NotOperator(_)));
+        assert!(done(&world.says(objector, keep())) && warnings(&world) == 0);
+        assert_eq!(refused(&world.take(&report)), Refusal::Repeated);
+        world.now += day;
+        assert!(done(&world.says(5, lose())), "the operator is still there");
+        world.now += day - 1;
+        assert_eq!(refused(&world.says(5, lose())), Refusal::Lost("2".to_owned()));
+        let _ = world.says(1, freeze());
+        assert!(!world.is_frozen());
+        world.now += 1;
+        assert_eq!(warnings(&world), 0);
+        assert!(done(&world.says(1, freeze())), "one signature is enough now");
+        assert!(!world.admin.operators().contains_key("2"));
+    }
+}
+
+#[test]
+fn the_report_of_a_lost_key_does_not_remove_a_new_key_of_the_same_name() {
+    let mut world = World::with(&[1]);
+    let name = || "1".to_owned();
+    assert!(done(&world.says(5, Command::LoseOperator { name: name() })));
+    assert!(done(&world.says(1, Command::RemoveOperator { name: name() })));
+    assert!(done(&world.says(2, Command::AddOperator { name: name(), key: keys(2).entity_id() })));
+    let later = UnixMillis(world.now + LOST_KEY_TIME.as_millis() as u64);
+    assert_eq!(world.admin.at(later).operators().len(), 1);
+}
+
+#[test]
+fn the_first_operator_proves_to_have_the_key() {
+    let mut world = World::with(&[]);
+    let add = Command::AddOperator { name: "1".to_owned(), key: keys(1).entity_id() };
+    let [by_other, by_owner] = [5, 1].map(|person| world.entry(person, add.clone()));
+    let tried = |entry| world.admin.try_out(entry, UnixMillis(START)).unwrap();
+    assert_eq!(refused(&tried(&by_other)), Refusal::NoProof);
+    assert!(done(&tried(&by_owner)));
+}
+
+#[test]
+fn an_entry_with_a_wrong_signature_has_no_author_and_no_time_of_its_choice() {
+    let mut world = World::with(&[1]);
+    let statement = Statement { at_ms: u64::MAX, nonce: 0, node: 9, command: freeze() };
+    let mut forged = statement.sign(MESH, &keys(5));
+    forged.signer = keys(1).entity_id();
+    let applied = world.take(&forged.to_bytes());
+    assert_eq!((applied.by, applied.at), (Author::Unknown, UnixMillis(START)));
+    // A note in the name of another node.
+    let note = world.says(5, Command::Note { by: 1, text: "stopped the daemon a".to_owned() });
+    assert_eq!(note.by, Author::Unknown);
+}
+
+#[test]
+fn a_command_in_the_log_of_notes_has_no_effect() {
+    let mut world = World::with(&[1]);
+    let entry = world.entry(1, freeze());
+    assert_eq!(refused(&world.admin.note(&entry, UnixMillis(START)).unwrap()), Refusal::NotInLog);
+    assert!(!world.is_frozen());
+    assert!(done(&world.take(&entry)), "nor does it use the command up");
+}
+
+#[test]
+fn what_a_node_remembers_is_pinned() {
+    let mut world = World::with(&[1]);
+    world.now = 0;
+    let freeze = Command::Freeze { reason: "a".to_owned(), ttl_ms: 5 };
+    let enter = Command::EnterMaintenance { node: 4, for_ms: 6, drain_ms: 7 };
+    let lose = Command::LoseOperator { name: "1".to_owned() };
+    for command in [freeze, Command::Cordon { node: 3 }, enter, lose] {
+        assert!(done(&world.says(1, command)));
+    }
+    let standing = Standing { log: "f".to_owned(), next: 2, ..world.admin.standing() };
+    assert_eq!(
+        data_encoding::HEXLOWER.encode(&standing.to_bytes()),
+        "0166020101610131050103010406010701013180b89929"
+    );
+    assert_eq!(Standing::from_newer(standing.to_bytes()).unwrap(), standing);
 }
 
 #[test]
@@ -250,6 +363,8 @@ fn entries_are_pinned() {
     assert_eq!(text(&Command::Thaw {}), "08");
     assert_eq!(text(&Command::Drained { remaining: Vec::new() }), "0a00");
     assert_eq!(text(&Command::Note { by: 1, text: "a".to_owned() }), "0b010161");
+    assert_eq!(text(&Command::LoseOperator { name: "a".to_owned() }), "0c0161");
+    assert_eq!(text(&Command::KeepOperator { name: "a".to_owned() }), "0d0161");
     let statement = Statement { at_ms: 1, nonce: 2, node: 3, command: Command::Thaw {} };
     assert_eq!(data_encoding::HEXLOWER.encode(&statement.to_bytes()), "01020308");
 }
@@ -265,6 +380,6 @@ proptest! {
         let _ = world.admin.apply(&damaged.into(), UnixMillis(world.now));
         let _ = world.admin.apply(&entry.slice(..cut.min(entry.len() - 1)), UnixMillis(world.now));
         prop_assert!(!world.is_frozen());
-        prop_assert_eq!(world.admin.nodes().get(&NodeId(9)), None);
+        prop_assert!(world.admin.conditions(UnixMillis(world.now)).0.nodes.is_empty());
     }
 }

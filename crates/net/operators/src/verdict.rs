@@ -12,7 +12,7 @@ use crate::record::{Command, EntryId};
 pub struct Applied {
     /// Names it.
     pub id: EntryId,
-    /// When it was said, by the author's clock.
+    /// When the log took it, or when a node said it, if that was earlier.
     pub at: UnixMillis,
     /// Who said it.
     pub by: Author,
@@ -33,6 +33,8 @@ pub enum Author {
     Operator(String),
     /// A node, or a program that was connected to it.
     Node(NodeId),
+    /// The author is unknown, because the signature is wrong.
+    Unknown,
 }
 
 impl fmt::Display for Author {
@@ -40,6 +42,7 @@ impl fmt::Display for Author {
         match self {
             Self::Operator(name) => f.write_str(name),
             Self::Node(node) => write!(f, "node {node}"),
+            Self::Unknown => f.write_str("unknown"),
         }
     }
 }
@@ -91,6 +94,20 @@ pub enum Refusal {
     /// There is no such operator.
     #[error("no operator {0:?}")]
     NoOperator(String),
+    /// The first operator has not signed with their own key.
+    #[error(
+        "the first operator must sign this with the key that is added, to prove that they have it"
+    )]
+    NoProof,
+    /// The operator's key is reported as lost already.
+    #[error("the key of {0} is reported as lost already")]
+    Lost(String),
+    /// The operator's key is not reported as lost.
+    #[error("the key of {0} is not reported as lost")]
+    NotLost(String),
+    /// A command is only in the log of notes.
+    #[error("the command is not in the admin log")]
+    NotInLog,
     /// The name or the key cannot be used.
     #[error("{0}")]
     Invalid(&'static str),

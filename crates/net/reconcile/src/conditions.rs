@@ -1,6 +1,7 @@
 //! What operators want of the nodes of a mesh.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use net_types::{NodeId, UnixMillis};
 
@@ -11,6 +12,8 @@ pub struct Conditions {
     pub freeze: Option<Freeze>,
     /// Nodes that are not in normal service.
     pub nodes: BTreeMap<NodeId, Service>,
+    /// What the health of every node shows until an operator acts.
+    pub warnings: Vec<String>,
 }
 
 /// Why nothing may change.
@@ -22,6 +25,12 @@ pub struct Freeze {
     pub by: String,
     /// When it ends by itself.
     pub until: UnixMillis,
+}
+
+impl fmt::Display for Freeze {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the mesh is frozen by {}: {}", self.by, self.reason.replace('\n', " "))
+    }
 }
 
 /// How a node takes part.

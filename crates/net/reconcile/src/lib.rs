@@ -5,7 +5,7 @@
 //! with their reasons ([`Action`]).
 //!
 //! Invariant: a task changes something only through [`Reconciler::begin`], which refuses everything while the
-//! mesh is frozen.
+//! mesh is frozen, and while the node is still reading whether it is ([`Reconciler::pause`]).
 
 mod actions;
 mod conditions;
@@ -38,6 +38,20 @@ struct Parts {
     actions: Mutex<Actions>,
     conditions: watch::Sender<Arc<Conditions>>,
     changed: watch::Sender<()>,
+    /// How many [`Paused`] exist.
+    pauses: watch::Sender<usize>,
+}
+
+/// No action begins until this is dropped.
+#[must_use = "the pause ends when this is dropped"]
+pub struct Paused(Reconciler);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        self.0.0.pauses.send_modify(|pauses| *pauses -= 1);
+        // Tasks look again at once.
+        self.0.0.conditions.send_modify(|_| ());
+    }
 }
 
 /// A task that runs until this is dropped.
@@ -101,7 +115,21 @@ impl Reconciler {
         self.0.conditions.borrow().clone()
     }
 
-    /// Tells when that changes.
+    /// The same, once no pause lasts. A command waits for this before it changes something.
+    pub async fn current_conditions(&self) -> Arc<Conditions> {
+        // The sender lives as long as `self`.
+        let _ = self.0.pauses.subscribe().wait_for(|pauses| *pauses == 0).await;
+        self.conditions()
+    }
+
+    /// Says that the conditions may be out of date, since the node has just started. The caller must end the
+    /// pause within seconds.
+    pub fn pause(&self) -> Paused {
+        self.0.pauses.send_modify(|pauses| *pauses += 1);
+        Paused(self.clone())
+    }
+
+    /// Tells when the conditions change.
     pub fn watch_conditions(&self) -> watch::Receiver<Arc<Conditions>> {
         self.0.conditions.subscribe()
     }
@@ -118,8 +146,11 @@ impl Reconciler {
     }
 
     /// Begins an action, such as `move replicas` of `log clicks`, and notes its reason. Returns nothing while
-    /// the mesh is frozen.
+    /// the mesh is frozen, and during a pause.
     pub fn begin(&self, what: &str, subject: &str, reason: &str) -> Option<Begun> {
+        if *self.0.pauses.borrow() > 0 {
+            return None;
+        }
         let is_frozen = self.conditions().freeze.is_some();
         let outcome = if is_frozen { Outcome::Frozen } else { Outcome::Running };
         let id = self.note(|actions| actions.begin(wall_clock(), (what, subject, reason), outcome));

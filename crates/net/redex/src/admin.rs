@@ -1,30 +1,87 @@
-//! The log of what operators command. Its readers need all of it, so nodes drop no event of it, and never the
-//! log, whatever the rights of the caller.
+//! The system logs: the list of names, the commands of operators, and the notes for the audit.
+//!
+//! Invariant: their replicas refuse removal, trimming and invalid events, whatever the rights of the caller.
 
-use crate::names::Names;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::limits::{MAX_NOTES, MAX_NOTES_BYTES};
+use crate::names::{Change, NAMES, Names};
 use crate::protocol::Answer;
-use crate::{Log, Logs, LogsError, Settings};
+use crate::{Log, Logs, LogsError, Manifest, Settings};
 
-/// The name of the log.
+/// The log of what operators command. It keeps all events, because its readers need all of them.
 pub const ADMIN_LOG: &str = "sys/admin";
+/// The log of what only the audit shows. It drops old events.
+pub const NOTES_LOG: &str = "sys/notes";
+/// Start of the names of logs with the histories of daemons.
+const HISTORIES: &str = "daemon/";
 
-/// Refuses to drop events of the log.
-pub(crate) fn check_removal(name: &str) -> Answer<()> {
-    match name == ADMIN_LOG {
-        true => Err(LogsError::Denied(format!("the log {ADMIN_LOG} keeps all events"))),
-        false => Ok(()),
-    }
+/// Says whether an event is a valid entry for [`ADMIN_LOG`] or [`NOTES_LOG`].
+pub type EntryCheck = Arc<dyn Fn(&Bytes) -> bool + Send + Sync>;
+
+fn denied(what: &str, name: &str) -> LogsError {
+    LogsError::Denied(format!("cannot {what} {name}: the mesh maintains this log itself"))
+}
+
+fn is_system(name: &str) -> bool {
+    [NAMES, ADMIN_LOG, NOTES_LOG].contains(&name)
+}
+
+/// Refuses to remove a system log, unless another log has its name since two meshes have met.
+pub(crate) fn check_removal(log: &Manifest, names: &Names) -> Answer<()> {
+    let is_replaced = names.get(&log.name).is_some_and(|listed| listed.id != log.id);
+    if is_system(&log.name) && !is_replaced { Err(denied("remove", &log.name)) } else { Ok(()) }
+}
+
+/// Refuses to drop events of a system log.
+pub(crate) fn check_trim(name: &str) -> Answer<()> {
+    if is_system(name) { Err(denied("trim", name)) } else { Ok(()) }
+}
+
+/// Refuses events that the readers of a system log would reject.
+pub(crate) fn check_events(name: &str, events: &[Bytes], check: Option<&EntryCheck>) -> Answer<()> {
+    let is_valid = match name {
+        NAMES => events.iter().all(|event| serde_json::from_slice::<Change>(event).is_ok()),
+        ADMIN_LOG | NOTES_LOG => check.is_none_or(|check| events.iter().all(&**check)),
+        _ => true,
+    };
+    if is_valid { Ok(()) } else { Err(denied("append to", name)) }
 }
 
 /// The settings with which a log is created.
 pub(crate) fn settings_for(name: &str, settings: Settings) -> Settings {
-    match name == ADMIN_LOG {
-        true => Settings::default(),
-        false => settings,
+    match name {
+        ADMIN_LOG => Settings::default(),
+        NOTES_LOG => {
+            Settings { keep_events: MAX_NOTES, keep_bytes: MAX_NOTES_BYTES, ..Settings::default() }
+        }
+        _ => settings,
     }
 }
 
 impl Logs {
+    /// Refuses a client that wants to change a log which only nodes write: the list of names, or the history of
+    /// a daemon.
+    pub(crate) fn check_client(&self, what: &str, id: &str) -> Answer<()> {
+        let home = self.registry.as_ref().and_then(|registry| registry.home());
+        if home.is_some_and(|home| home.id.eq_ignore_ascii_case(id)) {
+            return Err(denied(what, NAMES));
+        }
+        match self.name_of(id) {
+            Some(name) if name.starts_with(HISTORIES) => Err(denied(what, &name)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether the list of logs has a name, as a majority has decided. For a node that stores logs.
+    pub async fn is_listed(&self, name: &str) -> Result<bool, LogsError> {
+        let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
+        self.catch_up(registry, "read the list of logs").await?;
+        Ok(registry.names().get(name).is_some())
+    }
+
     /// Waits until the list of logs that this node follows has a log of this name, with another id than
     /// `known`. Asks no other node. Never returns on a node that stores no logs.
     pub async fn listed(&self, name: &str, known: Option<&str>) -> Log {

@@ -52,14 +52,14 @@ mod tail;
 mod tend;
 
 pub use access::{Admission, Members, Use, Want};
-pub use admin::ADMIN_LOG;
+pub use admin::{ADMIN_LOG, EntryCheck, NOTES_LOG};
 pub use error::LogsError;
 pub use gate::Gate;
 pub use log::{Appended, Log};
 pub use logs::Logs;
 pub use manifest::{Manifest, Settings};
 pub use name_store::{NameChanges, NameStore};
-pub use names::{Change as NameChange, Listed};
+pub use names::{Change as NameChange, Listed, NAMES as NAMES_LOG};
 pub use new_mesh::{is_new_mesh, mark_new_mesh, unmark_new_mesh};
 pub use plan::{Plan, Presence, plan};
 pub use protocol::{Brief, Position, ReplicaReport, Report};

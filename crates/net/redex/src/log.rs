@@ -81,7 +81,7 @@ impl Log {
     }
 
     /// Does so with an id that the caller has chosen: of several appends with one id, on whatever nodes, one is
-    /// done, and all get its answer.
+    /// done, and all get its answer, as long as the log keeps its events.
     pub async fn append_once(
         &self,
         id: [u8; 16],

@@ -469,6 +469,7 @@ impl Logs {
             }
             found => found?,
         };
+        admin::check_removal(&log.manifest, &registry.names())?;
         match self.lead(&name, &id, ToLeader::End).await {
             // It takes no events in any case.
             Ok(_) | Err(LogsError::Storage(_) | LogsError::NotFound { .. }) => {}
@@ -591,7 +592,11 @@ impl Logs {
         match command {
             Command::Create { log, settings } => self.create(&log, settings).await.map(|_| 0),
             Command::Remove { log } => self.remove(&log).await.map(|left| left as u64),
-            Command::Trim { log, before } => self.open(&log).await?.trim(before).await,
+            Command::Trim { log, before } => {
+                let log = self.open(&log).await?;
+                self.check_client("trim", log.id())?;
+                log.trim(before).await
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::Manifest;
 
 /// The log that has the list.
-pub(crate) const NAMES: &str = "sys/names";
+pub const NAMES: &str = "sys/names";
 
 /// A log in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -382,7 +382,7 @@ impl Logs {
         }
     }
 
-    /// Writes the list as a whole if most events say nothing new, and drops them.
+    /// Writes the list as a whole if most events say nothing new, and drops them. For the leader of the list.
     pub(crate) async fn shorten(&self, registry: &Registry) -> Answer<()> {
         let (Some(home), next) = (registry.home(), *registry.next.borrow()) else { return Ok(()) };
         let all = {
@@ -396,7 +396,8 @@ impl Logs {
         let list = self.list_log(&home);
         // Nothing is lost that was decided meanwhile.
         let appended = list.append_at(next, vec![data.into()]).await?;
-        list.trim(appended.first).await.map(drop)
+        let held = self.store().ok_or(LogsError::Stopping)?.find(NAMES, &home.id)?;
+        held.running()?.drop_before(appended.first).await.map(drop)
     }
 
     /// Has a change decided, and waits until it is known here.

@@ -171,6 +171,9 @@ impl Replication {
             let reason = "this node is in maintenance";
             self.leaving = self.reconciler.begin("hand over leadership", &subject, reason);
         }
+        if self.leaving.is_none() {
+            return;
+        }
         let conditions = conditions.clone();
         let may_lead = Arc::new(move |node| !conditions.is_in_maintenance(node));
         led.iter().for_each(|keeper| keeper.hand_over(may_lead.clone()));

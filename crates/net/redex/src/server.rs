@@ -17,7 +17,7 @@ use crate::names::NAMES;
 use crate::registry::Registry;
 use crate::store::Store;
 use crate::tend::Care;
-use crate::{Admission, Led, LogsError, Manifest, Members, NameStore, services};
+use crate::{Admission, EntryCheck, Led, LogsError, Manifest, Members, NameStore, services};
 
 /// Time after which a machine that is gone counts as lost.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
@@ -43,6 +43,8 @@ pub struct StorageOptions {
     pub members: Option<Members>,
     /// Decides about names, where a consistent store does.
     pub names: Option<Arc<dyn NameStore>>,
+    /// Checks events for the logs of operators before they are appended. By default, all are valid.
+    pub entry_check: Option<EntryCheck>,
     /// Whether the caller has locked the data folder.
     pub has_lock: bool,
     /// Runs what the node does for logs without being asked.
@@ -59,6 +61,7 @@ impl Default for StorageOptions {
             admission: None,
             members: None,
             names: None,
+            entry_check: None,
             has_lock: false,
             reconciler: Reconciler::default(),
         }
@@ -170,12 +173,11 @@ fn faults(store: &Store, logs: &Logs) -> Vec<String> {
     let mut faults = store.faults();
     let registry = logs.registry.as_ref();
     faults.extend(registry.into_iter().flat_map(|registry| lock(&registry.gone).clone()));
-    if let Some(freeze) = &logs.reconciler.conditions().freeze {
-        faults.push(format!(
-            "{} has frozen the mesh: {}. Nothing is moved or repaired. End that with `net-mesh ice thaw`",
-            freeze.by, freeze.reason
-        ));
-    }
+    let conditions = logs.reconciler.conditions();
+    faults.extend(conditions.freeze.iter().map(|freeze| {
+        format!("{freeze}. Nothing is moved or repaired. End that with `net-mesh ice thaw`")
+    }));
+    faults.extend(conditions.warnings.iter().cloned());
     let home = registry.and_then(|registry| registry.home());
     let list = home.map(|home| home.id).unwrap_or_default();
     let is_foreign = |manifest: &Arc<Manifest>| {

@@ -102,7 +102,10 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
             let may_read = guard.check_id(caller, &append.log_id, Use::Read);
             may_read.or_else(|_| guard.check_id(caller, &append.log_id, Use::Append))
         }
-        true => guard.check_id(caller, &append.log_id, Use::Append),
+        true => {
+            guard.check_id(caller, &append.log_id, Use::Append)?;
+            guard.logs.check_client("append to", &append.log_id)
+        }
         false => guard.check(caller, Want::Store),
     };
     let service = on(service, parts, "append", append, async |parts, _, append: Append| {

@@ -1,6 +1,8 @@
 //! Groups of daemons, with a standby that takes over.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Output;
 
 use crate::daemons::{COUNTER, name_of, three};
 use crate::program::{answer, run, until};
@@ -48,6 +50,88 @@ fn replicas_share_the_events() {
         String::from_utf8_lossy(&refused.stderr).contains("daemon scale resize"),
         "{refused:?}"
     );
+}
+
+/// Runs a command through the first node.
+fn typed(folder: &Path, line: &str) -> Output {
+    run(folder, &[&["--node", "0"], &line.split(' ').collect::<Vec<_>>()[..]].concat())
+}
+
+fn done(folder: &Path, line: &str) {
+    let ran = typed(folder, line);
+    assert!(ran.status.success(), "{line}: {ran:?}");
+}
+
+fn refused(folder: &Path, line: &str, reason: &str) {
+    let ran = typed(folder, line);
+    assert!(
+        !ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains(reason),
+        "{line}: {ran:?}"
+    );
+}
+
+/// A replica's last place in the output log is far behind, and trimmed.
+#[test]
+fn a_replica_that_returns_loses_no_output() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = three(folder);
+    let append = |count: usize, total: usize| {
+        done(folder, &format!("log append images{}", " x".repeat(count)));
+        until(folder, &["--node", "0", "log", "status", "small"], |log| log["next"] == total);
+    };
+    done(
+        folder,
+        &format!("daemon run {COUNTER} --name r --input images --output small --replicas 2"),
+    );
+    append(2, 2);
+    done(folder, "daemon scale r 1");
+    append(20_000, 20_002);
+    append(1, 20_003);
+    done(folder, "log trim small --before 20002");
+    done(folder, "daemon scale r 2");
+    append(10, 20_013);
+}
+
+#[test]
+fn a_group_changes_only_as_a_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = three(folder);
+    done(folder, &format!("daemon run {COUNTER} --name w/2 --input other"));
+    let group = format!("daemon run {COUNTER} --name w --input images --output small --replicas");
+    refused(folder, &format!("{group} 3"), "which a replica needs");
+    done(folder, &format!("{group} 2"));
+    refused(folder, "daemon scale w 3", "another daemon has the name");
+    refused(folder, "daemon stop w/1", "daemon stop w");
+    done(folder, "log append images 1 2 3 4");
+    until(folder, &["--node", "0", "log", "status", "small"], |log| log["next"] == 4);
+    done(folder, "daemon scale w 1");
+    refused(folder, "daemon rm w/1", "daemon rm w");
+    // The shares name places in the old input.
+    done(folder, "log rm images --yes");
+    done(folder, "log append images 1 2");
+    until(folder, &["--node", "0", "daemon", "status", "w"], |daemon| {
+        daemon.to_string().contains("Remove the group")
+    });
+    refused(folder, "daemon start w", "Remove the group");
+}
+
+#[test]
+fn a_drain_ends_standbys_and_obeys_a_freeze() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = three(folder);
+    done(folder, &format!("daemon run {COUNTER} --name s --input payments --standbys 1"));
+    let status = ["--node", "0", "daemon", "status", "s"];
+    until(folder, &status, |daemon| daemon["standbys"][0].is_string());
+    let standby = name_of(folder, &answer(folder, &status)["standbys"][0]).to_string();
+    answer(folder, &["--node", &standby, "admin", "drain"]);
+    done(folder, "ice freeze --reason test --yes");
+    until(folder, &["--node", "0", "daemon", "ls"], |_| {
+        typed(folder, "daemon start s").status.code() == Some(5)
+    });
+    refused(folder, "admin drain", "frozen");
 }
 
 /// Part of scenario 27: the active node is killed, and a standby continues with every event.

@@ -1,21 +1,28 @@
 //! `operator`, `ice`, `admin` and `audit`, with real nodes.
 
 use std::path::Path;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::daemons::COUNTER;
 use crate::program::{Running, answer, command, run, until};
 
-/// Nodes named by their numbers that know each other, and that replace a lost node after a second.
+/// Starts the node of a number, which joins the others and replaces a lost node after a second.
+fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
+    let name = number.to_string();
+    let mut args = vec!["--identity", &name, "node", "start", "--listen", "127.0.0.1:0"];
+    args.extend(["--no-lan", "--replace-after", "1s"]);
+    args.extend(others.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
+    Running::spawn(&mut command(folder, &args))
+}
+
+/// Nodes named by their numbers that know each other.
 fn nodes(folder: &Path, count: usize) -> Vec<Option<Running>> {
     let mut nodes: Vec<Option<Running>> = Vec::new();
     for at in 0..count {
-        let name = at.to_string();
-        let mut args = vec!["--identity", &name, "node", "start", "--listen", "127.0.0.1:0"];
-        args.extend(["--no-lan", "--replace-after", "1s"]);
-        args.extend(nodes.iter().flatten().flat_map(|other| ["--join", other.place.as_str()]));
-        nodes.push(Some(Running::spawn(&mut command(folder, &args))));
+        nodes.push(Some(start(folder, at, &nodes)));
     }
     let last = (count - 1).to_string();
     until(folder, &["--node", &last, "blob", "status"], |found| {
@@ -35,6 +42,37 @@ fn says(folder: &Path, identity: &str, args: &[&str]) -> Value {
     answer(folder, &[&["--node", "0", "--identity", identity], args].concat())
 }
 
+/// Runs a command through a node, and checks how it fails.
+#[track_caller]
+fn fails(folder: &Path, node: &str, args: &[&str], code: i32, words: &str) -> Output {
+    let output = run(folder, &[&["--node", node], args].concat());
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && said.contains(words), "{args:?}: {output:?}");
+    output
+}
+
+/// The faults of a node.
+fn faults(folder: &Path, node: &str) -> String {
+    String::from_utf8(run(folder, &["--node", node, "node", "health"]).stdout).unwrap()
+}
+
+/// Waits until something holds.
+#[track_caller]
+fn wait_for(is_right: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !is_right() {
+        assert!(begun.elapsed() < Duration::from_secs(30), "waited in vain");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Creates an identity, and returns its key.
+fn key_of(folder: &Path, name: &str) -> String {
+    answer(folder, &["identity", "create", name])["identity"].as_str().unwrap().to_owned()
+}
+
+const FREEZE: [&str; 5] = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
+
 /// The lines of the audit.
 fn audit(folder: &Path, args: &[&str]) -> Vec<Value> {
     let output = run(folder, &[&["--node", "1", "audit"], args].concat());
@@ -51,9 +89,7 @@ fn a_freeze_needs_two_operators() {
     let _nodes = nodes(folder, 2);
     assert!(audit(folder, &[]).is_empty(), "a new mesh has no log of commands");
     for (name, by) in [("alice", "alice"), ("bob", "alice")] {
-        let created = answer(folder, &["identity", "create", name]);
-        let key = created["identity"].as_str().unwrap();
-        says(folder, by, &["operator", "add", name, "--key", key]);
+        says(folder, by, &["operator", "add", name, "--key", &key_of(folder, name)]);
     }
     answer(folder, &["identity", "create", "eve"]);
     let freeze = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
@@ -146,4 +182,141 @@ fn replicas_of_a_node_in_maintenance_are_not_replaced_before_the_deadline() {
     until(folder, &look, |found| !members(found).contains(&gone));
     let listed = answer(folder, &["--node", &other, "admin", "ls"]);
     assert!(listed.as_array().unwrap().is_empty(), "replaced too early: {listed}");
+}
+
+#[test]
+fn system_logs_refuse_removal_trimming_and_junk() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = nodes(folder, 2);
+    answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
+    wait_for(|| audit(folder, &[]).len() == 1);
+    fails(folder, "1", &["log", "rm", "sys/names", "--yes"], 5, "sys/names");
+    // The note about the daemon is in a log that drops old events.
+    fails(folder, "0", &["log", "status", "sys/admin"], 3, "no log");
+    says(folder, "0", &["ice", "thaw"]);
+    for log in ["sys/names", "sys/admin", "sys/notes", "daemon/counter"] {
+        let status = answer(folder, &["--node", "0", "log", "status", log]);
+        for name in [log, status["id"].as_str().unwrap()] {
+            fails(folder, "1", &["log", "trim", name, "--before", "1"], 5, log);
+            for junk in ["junk", r#"{"All":[]}"#] {
+                fails(folder, "1", &["log", "append", name, junk], 5, log);
+            }
+            if log.starts_with("sys/") {
+                fails(folder, "1", &["log", "rm", name, "--yes"], 5, log);
+            }
+        }
+    }
+    answer(folder, &["--node", "1", "log", "create", "new"]);
+    let all = audit(folder, &[]);
+    let all: Vec<_> = all.iter().map(|entry| entry["what"].as_str().unwrap()).collect();
+    assert_eq!(all, ["created the daemon counter", "thaw the mesh"]);
+}
+
+/// Part of scenario 29: a freeze stops changes, also through a node that has just started.
+#[test]
+fn a_freeze_stops_changes_through_every_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let mut nodes = nodes(folder, 3);
+    answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
+    says(folder, "0", &["ice", "thaw"]);
+    for log in ["sys/names", "sys/admin"] {
+        until(folder, &["--node", "0", "log", "status", log], |status| {
+            let replicas = status["replicas"].as_array().unwrap();
+            replicas.iter().filter(|it| it["role"] == "follower").count() == 2
+        });
+    }
+    let stop = ["daemon", "stop", "counter"];
+    // It is off when the freeze begins.
+    assert_eq!(nodes[2].take().unwrap().end("-TERM"), Some(0));
+    says(folder, "0", &FREEZE);
+    wait_for(|| faults(folder, "0").contains("frozen"));
+    fails(folder, "0", &stop, 5, "bad deploy");
+    nodes[2] = Some(start(folder, 2, &nodes));
+    fails(folder, "2", &stop, 5, "bad deploy");
+    fails(folder, "0", &["admin", "enter-maintenance"], 5, "the mesh is frozen by");
+
+    // No log has a majority.
+    nodes.drain(..2);
+    let listed = fails(folder, "2", &["--timeout", "1s", "ice", "ls"], 7, "log recover sys/admin");
+    assert_eq!(serde_json::from_slice::<Value>(&listed.stdout).unwrap()[0]["state"], "frozen");
+    for args in [&["ice", "thaw"][..], &["audit"]] {
+        fails(folder, "2", &[&["--timeout", "1s"], args].concat(), 7, "waited for 1s");
+    }
+    // What the error says helps, and a new node reads the recovered log.
+    let left = &nodes[0].as_ref().unwrap().node;
+    for log in ["sys/names", "sys/admin"] {
+        answer(folder, &["--node", "2", "log", "recover", log, "--from", left, "--yes"]);
+    }
+    nodes.push(Some(start(folder, 3, &nodes)));
+    wait_for(|| faults(folder, "3").contains("bad deploy"));
+    answer(folder, &["--node", "2", "ice", "thaw"]);
+    wait_for(|| ["2", "3"].iter().all(|node| !faults(folder, node).contains("frozen")));
+
+    // A node that starts alone remembers the freeze.
+    nodes.clear();
+    let _alone = start(folder, 0, &nodes);
+    fails(folder, "0", &stop, 5, "bad deploy");
+}
+
+/// Part of scenario 28: a maintenance fails with its reason.
+#[test]
+fn a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let mut nodes = nodes(folder, 1);
+    answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
+    says(folder, "0", &["admin", "cordon"]);
+    let enter = ["admin", "enter-maintenance", "--drain-for", "1s"];
+    let failed = fails(folder, "0", &enter, 7, "daemon counter: no other node runs daemons");
+    let said = String::from_utf8_lossy(&failed.stderr);
+    assert!(said.contains("log clicks: this node has the only replica"), "{said}");
+    assert_eq!(says(folder, "0", &["admin", "ls"])[0]["state"], "maintenance");
+    assert_eq!(says(folder, "0", &["admin", "exit-maintenance"])["state"], "cordoned");
+    assert_eq!(says(folder, "0", &["admin", "uncordon"])["state"], "in service");
+
+    let of = |node| [&["--identity", "0", "--timeout", "2s", "--node", node], &enter[..]].concat();
+    assert_eq!(run(folder, &of("0123456789abcdef")).status.code(), Some(3));
+    nodes.push(Some(start(folder, 1, &nodes)));
+    let gone = nodes.pop().flatten().unwrap();
+    wait_for(|| answer(folder, &["--node", "0", "graph"]).to_string().contains(&gone.node));
+    let id = gone.node.clone();
+    drop(gone);
+    assert_eq!(answer(folder, &of(&id))["confirmed_empty"], false);
+}
+
+#[test]
+fn a_stranger_forges_no_audit_line_and_a_lost_key_locks_nobody_out() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = nodes(folder, 2);
+    let (alice, _) = (key_of(folder, "alice"), key_of(folder, "eve"));
+    let add = ["operator", "add", "alice", "--key", &alice];
+    assert_eq!(code(folder, "eve", &add), 5, "no proof that the key exists");
+    says(folder, "alice", &add);
+    let forged = "x\n2030-01-01T00:00:00Z  alice  thaw the mesh  [done]\u{1b}[2K\r";
+    assert_eq!(code(folder, "eve", &["ice", "freeze", "--yes", "--reason", forged]), 5);
+    assert_eq!(code(folder, "eve", &["operator", "rm", forged, "--lost"]), 3);
+    let long = "x".repeat(1_001);
+    assert_eq!(code(folder, "alice", &["ice", "freeze", "--yes", "--reason", &long]), 2);
+    assert_eq!(code(folder, "alice", &["operator", "rm", &long]), 2);
+    let preview = ["ice", "freeze", "--reason", "r", "--preview", "--ttl", "48h"];
+    assert_eq!(code(folder, "alice", &preview), 2);
+    let mut text = Command::new(env!("CARGO_BIN_EXE_net-mesh"));
+    let text =
+        text.arg("--config-dir").arg(folder).args(["--node", "1", "audit"]).output().unwrap();
+    let text = String::from_utf8(text.stdout).unwrap();
+    let is_done: Vec<bool> = text.lines().map(|line| line.ends_with("[done]")).collect();
+    assert_eq!(is_done, [false, true, false, false], "{text}");
+    assert!(!text.contains(['\u{1b}', '\r']), "{text}");
+    let kept = answer(folder, &["--node", "0", "log", "status", "sys/admin"]);
+    assert_eq!(kept["next"], 1, "refused commands are not kept for ever");
+
+    assert!(says(folder, "eve", &["operator", "rm", "alice", "--lost"])["removed_at"].is_string());
+    wait_for(|| faults(folder, "1").contains("operator keep alice"));
+    assert_eq!(code(folder, "eve", &["operator", "keep", "alice"]), 5);
+    says(folder, "alice", &["operator", "keep", "alice"]);
+    assert!(says(folder, "eve", &["operator", "ls"])[0]["removed_at"].is_null());
+    wait_for(|| !faults(folder, "1").contains("alice"));
 }

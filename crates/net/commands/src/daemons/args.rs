@@ -62,6 +62,7 @@ Prints from which event of each input the new number counts.")]
         /// Name of the daemon
         name: String,
         /// Number of replicas, 1 to 255
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=255))]
         replicas: u32,
         /// Number of nodes that have the state of each replica ready, up to 8 [default: as before]
         #[arg(long, value_name = "N")]
@@ -125,7 +126,7 @@ pub struct RunDaemon {
     #[arg(long, value_name = "PREDICATE")]
     pub require: Option<String>,
     /// Number of replicas that share the events, up to 255. Each has a state of its own
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=255))]
     pub replicas: u32,
     /// Number of other nodes that have the state ready, up to 8. One of them takes over when the daemon's node
     /// fails

@@ -1,12 +1,14 @@
 //! What a host says first, and inputs that are removed and created again.
 //!
 //! Invariant: the host handles events of another log than before only after an operator has started the daemon
-//! again.
+//! again. A group whose number of replicas has changed cannot continue so: its shares name places in the old
+//! log.
 
 use net_daemon::Control;
 
 use super::work::GRACE_MS;
 use super::{Host, Trouble};
+use crate::group::group_of;
 use crate::history::History;
 use crate::record::{Ask, LogId, Record};
 use crate::world::World;
@@ -34,7 +36,7 @@ impl<W: World> Host<W> {
             self.say(bind).await?;
         } else if !self.emit().await? {
             return Ok(false);
-        } else if self.history.is_restarted {
+        } else if self.history.is_restarted && !self.history.group.has_places() {
             let text = format!("continues with the first event of {}", replaced.join(", "));
             self.tell(vec![text]).await?;
             self.inputs.begin_replaced();
@@ -52,14 +54,23 @@ impl<W: World> Host<W> {
         self.control(Control::Shutdown { grace_ms: GRACE_MS }).await?;
         self.save_now(None).await?;
         let (own, ids, name) = (self.world.own(), self.inputs.ids(), &self.name);
+        let (has_places, group) = (self.history.group.has_places(), group_of(name).0);
+        let advice = match has_places {
+            true => format!(
+                "Its replicas share the events by places in the old log. Remove the group with `net-mesh daemon \
+                 rm {group}`, and run it again"
+            ),
+            false => {
+                format!("To continue with its first event, run `net-mesh daemon start {name}`")
+            }
+        };
         let reason = format!(
-            "the input log {} was removed and created again. To continue with its first event, run \
-             `net-mesh daemon start {name}`",
+            "the input log {} was removed and created again. {advice}",
             replaced.join(", ")
         );
         let halt = move |history: &History| {
             let incarnation = history.incarnation;
-            let is_host = history.host == Some(own) && !history.is_restarted;
+            let is_host = history.host == Some(own) && (has_places || !history.is_restarted);
             is_host.then(|| {
                 vec![
                     Record::Noted { text: format!("stopped: {reason}") },

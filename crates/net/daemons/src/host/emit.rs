@@ -6,8 +6,6 @@
 //!
 //! Invariant: outputs are at the place that the history named last, or nowhere.
 
-use std::ops::Range;
-
 use tokio::time::timeout;
 
 use super::speak::{PAUSE, READ};
@@ -15,9 +13,6 @@ use super::{Host, Trouble};
 use crate::history::Last;
 use crate::record::Output;
 use crate::world::{Fault, Follow, Journal, World};
-
-/// Newer events of a log among which it surely remembers the id of an append, unless they are very large.
-const REMEMBERED: u64 = 16_384;
 
 pub(super) fn title(name: &str) -> String {
     format!("the output log {name:?}")
@@ -29,12 +24,16 @@ fn append_id(history: &str, record: u64) -> [u8; 16] {
     (history ^ u128::from(record)).to_be_bytes()
 }
 
-/// Whether the log has the outputs at their place, though it does not remember their append.
+/// Whether an earlier host has appended the outputs, though the log does not know the id of that append.
 async fn is_out<L: Journal>(log: &L, last: &Last, end: u64) -> Result<bool, Fault> {
-    let Range { start, end } = last.at..end;
-    let is_forgotten = !last.has_id || end.saturating_sub(start) > REMEMBERED;
-    if !is_forgotten || end < start + last.outputs.len() as u64 {
+    let start = last.at;
+    if end < start + last.outputs.len() as u64 {
         return Ok(false);
+    }
+    if last.has_id {
+        // The log knows the id of each append that it keeps. Equal bytes prove nothing: replicas write them
+        // too.
+        return Ok(log.first().await? > start);
     }
     let (mut tail, mut next, mut rest) = (log.tail(start), start, &last.outputs[..]);
     while !rest.is_empty() {
@@ -65,12 +64,15 @@ impl<W: World> Host<W> {
             let done = self.world.append_once(&log, id, last.at, last.outputs.clone()).await;
             let fault = match done {
                 Ok(()) => break,
-                Err(Fault::Moved(end)) => match is_out(&log, &last, end).await {
-                    Ok(true) => break,
-                    Ok(false) if self.place(last, end).await? => continue,
-                    Ok(false) => return Ok(false),
-                    Err(fault) => fault,
-                },
+                Err(Fault::Moved(end)) => {
+                    let is_own = self.placed == Some(last.record);
+                    match if is_own { Ok(false) } else { is_out(&log, &last, end).await } {
+                        Ok(true) => break,
+                        Ok(false) if self.place(last, end).await? => continue,
+                        Ok(false) => return Ok(false),
+                        Err(fault) => fault,
+                    }
+                }
                 Err(fault) => fault,
             };
             let name = self.history.spec.as_ref().map(|spec| title(&spec.output));
@@ -90,6 +92,16 @@ impl<W: World> Host<W> {
         self.owes = false;
         self.unblock().await?;
         Ok(true)
+    }
+
+    /// The place for new outputs. Replicas share their log, so a replica asks where that ends now. Its own last
+    /// place may be long trimmed, and the next host would then take the outputs for appended and dropped.
+    pub(super) async fn next_place(&mut self) -> u64 {
+        let own = self.history.output_at;
+        match self.output.clone().filter(|_| !self.history.group.shares.is_empty()) {
+            Some(log) => log.end().await.unwrap_or(own),
+            None => own,
+        }
     }
 
     /// Gives the last outputs another place, since others have appended to their log. Returns false if another

@@ -117,6 +117,8 @@ pub(crate) struct Host<W: World> {
     is_draining: bool,
     /// Whether the last outputs are yet to be appended to their log.
     owes: bool,
+    /// Number of the last record in which this host gave outputs a place. No earlier host has appended them.
+    placed: Option<u64>,
     /// Whether a log takes nothing, which the program knows.
     is_blocked: bool,
     looked_at: Instant,
@@ -159,6 +161,7 @@ impl<W: World> Host<W> {
             saving: None,
             is_draining: false,
             owes: true,
+            placed: None,
             is_blocked: false,
             looked_at: Instant::now(),
             world,
@@ -282,7 +285,12 @@ impl<W: World> Host<W> {
             return Ok(());
         }
         self.looked_at = Instant::now();
-        let trouble = self.inputs.trouble();
+        let trouble = match self.history.group.held {
+            Some(_) => {
+                Some("the number of replicas changes, and not all of them are ready".to_owned())
+            }
+            None => self.inputs.trouble(),
+        };
         match self.with(|program| Ok(program.health())).await? {
             Health::Healthy if trouble.is_some() => self.show("waiting", trouble),
             Health::Healthy => self.show("running", None),

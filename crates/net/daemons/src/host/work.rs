@@ -105,7 +105,10 @@ impl<W: World> Host<W> {
         let count = parts.len();
         for (number, (read, outputs)) in parts.into_iter().enumerate() {
             // What the program has done beyond that is done again, here or elsewhere.
-            let output_at = self.history.output_at;
+            let output_at = match outputs.is_empty() {
+                true => self.history.output_at,
+                false => self.next_place().await,
+            };
             let is_said = self.ran(read, output_at, outputs).await?;
             if !is_said || (!self.emit().await? && number + 1 < count) {
                 if let Some(heir) = self.heir() {
@@ -185,7 +188,9 @@ impl<W: World> Host<W> {
         };
         let is_said = self.say(ran).await?;
         if is_said {
-            self.owes |= !outputs.is_empty();
+            if !outputs.is_empty() {
+                (self.owes, self.placed) = (true, Some(self.history.last.record));
+            }
             self.done = self.history.last_step().or(self.done);
             self.history.forget_steps(self.done);
         }

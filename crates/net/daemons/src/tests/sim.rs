@@ -440,7 +440,7 @@ impl Mesh for SimWorld {
         let cut = lock(&self.shared.cut).clone();
         let heard = nodes.into_iter().filter(|(node, _)| !cut.contains(node));
         let rooms = heard.map(|(node, hosts)| (NodeId(node), Some(room(&hosts, daemon))));
-        order(daemon, rooms.collect(), &[]).into_iter().map(|node| node.0).collect()
+        order(daemon, rooms.collect(), &[], |_| None).into_iter().map(|node| node.0).collect()
     }
 
     fn attend(
@@ -479,6 +479,10 @@ impl Mesh for SimWorld {
 
     fn reconciler(&self) -> &Reconciler {
         &self.shared.reconciler
+    }
+
+    fn machine(&self, _: u64) -> Option<String> {
+        None
     }
 
     fn title(&self, node: u64) -> String {

@@ -128,11 +128,11 @@ impl Store {
         let _turn = self.changing.lock().await;
         let Some(id) = id_bytes(id) else { return Ok(()) };
         if let Some(held) = self.get(&id) {
-            let name = held.manifest().name.clone();
+            let checked = admin::check_removal(&held.manifest(), &lock(&self.shared.names));
             // One that could not be created goes, since it says nothing.
             let is_damaged = matches!(*held, Held::Damaged(..));
             let is_empty = || !is_damaged && held.look(self.own).0.next == 0;
-            admin::check_removal(&name).or_else(|error| is_empty().then_some(()).ok_or(error))?;
+            checked.or_else(|error| is_empty().then_some(()).ok_or(error))?;
         }
         let held = {
             let mut table = lock(&self.table);

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use super::files;
 use super::recent::Recent;
 use crate::batch::{self, AppendId, Head};
-use crate::places::{head_of, next_event, start};
+use crate::places::{head_of, locate, next_event, start};
 use crate::{LogsError, Manifest};
 
 /// Entries, and bytes of them, that are looked at for repeated appends when a log is opened.
@@ -138,6 +138,24 @@ impl Disk {
         self.time = head.time;
         self.recent.add(entry.id, head);
         Ok(())
+    }
+
+    /// The entry of an append that was done. An append that names its place is found as long as the log keeps
+    /// it.
+    pub(crate) fn done(
+        &self,
+        id: &AppendId,
+        at: Option<u64>,
+    ) -> Result<Option<(EntryId, Head)>, LogsError> {
+        let Some(at) = at.filter(|at| *at < self.next && !self.recent.reaches(*at)) else {
+            return Ok(self.recent.get(id));
+        };
+        let index = locate(&self.log, self.log.last().map_or(0, |last| last.index + 1), at)?;
+        let Some(entry) = self.log.read(index..index + 1, 0)?.into_iter().next() else {
+            return Ok(None);
+        };
+        let found = Some((entry.id, head_of(&entry)?)).filter(|(_, head)| head.id == *id);
+        Ok(found.or_else(|| self.recent.get(id)))
     }
 
     /// The payload of an entry with events that are appended now.

@@ -13,7 +13,7 @@ use net_disk::FsDisk;
 use net_log::{Known, Log, LogError, LogOptions, Until, WriterDrive, WriterPool};
 use net_node::NodeId;
 use net_replica::{Config, Message, Replica, Role};
-use net_types::Instant;
+use net_types::{Instant, lock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant as Clock;
 
@@ -30,7 +30,7 @@ use crate::limits::{
 use crate::names::Names;
 use crate::places::{first_event, locate, next_event};
 use crate::protocol::{Append, Brief, Position, ReplicaReport};
-use crate::{Appended, LogsError, Manifest, admin};
+use crate::{Appended, EntryCheck, LogsError, Manifest, admin};
 
 /// Time that a log has to write what is queued when it is closed.
 const CLOSE_TIME: Duration = Duration::from_secs(5);
@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) list: Arc<AtomicU64>,
     /// What is in it.
     pub(crate) names: Arc<Mutex<Names>>,
+    /// See [`crate::StorageOptions::entry_check`].
+    pub(crate) entry_check: Option<EntryCheck>,
     /// How often a replica of this node may have begun or ceased to lead.
     pub(crate) leading: watch::Sender<u64>,
     /// Logs that need their other replicas.
@@ -101,6 +103,8 @@ pub(crate) struct Keeper {
     inputs: mpsc::Sender<Input>,
     pub(super) view: watch::Receiver<View>,
     is_full: Arc<AtomicBool>,
+    names: Arc<Mutex<Names>>,
+    entry_check: Option<EntryCheck>,
 }
 
 impl Keeper {
@@ -151,7 +155,7 @@ impl Keeper {
             seed: u64::from_le_bytes(id[..8].try_into().unwrap_or_default()),
         };
         let committed = log.committed().map_or(0, |id| id.index + 1);
-        let is_full = shared.is_full.clone();
+        let Shared { is_full, names, entry_check, .. } = shared.clone();
         let (started, now) = (Clock::now(), Instant::ZERO);
         let mut replica = Replica::new(now, config, log.vote(), committed, &disk);
         if is_new && is_first {
@@ -181,7 +185,7 @@ impl Keeper {
             is_over: false,
         };
         tokio::spawn(task.run());
-        Ok(Self { place, own, log, inputs, view, is_full })
+        Ok(Self { place, own, log, inputs, view, is_full, names, entry_check })
     }
 
     pub(crate) fn manifest(&self) -> Arc<Manifest> {
@@ -219,7 +223,7 @@ impl Keeper {
 
     /// Ends the log, if this replica leads: no replica takes events from then on.
     pub(crate) async fn end(&self) -> Result<(), LogsError> {
-        admin::check_removal(&self.manifest().name)?;
+        admin::check_removal(&self.manifest(), &lock(&self.names))?;
         let (reply, ended) = oneshot::channel();
         self.inputs.send(Input::End(reply)).await.map_err(|_| LogsError::Stopping)?;
         ended.await.unwrap_or(Err(LogsError::Stopping))
@@ -246,6 +250,7 @@ impl Keeper {
         if found > MAX_LOG_EVENT_BYTES || events.len() > MAX_LOG_BATCH_EVENTS {
             return Err(LogsError::TooLarge { found, limit: MAX_LOG_EVENT_BYTES });
         }
+        admin::check_events(&self.manifest().name, events, self.entry_check.as_ref())?;
         let (reply, answer) = oneshot::channel();
         let sent = self.inputs.send(Input::Append(append, reply)).await;
         sent.map_err(|_| LogsError::Stopping)?;
@@ -255,7 +260,12 @@ impl Keeper {
     /// Drops the events before one, if this replica leads.
     /// Returns the sequence number of the first event that is left.
     pub(crate) async fn trim(&self, before: u64) -> Result<u64, LogsError> {
-        admin::check_removal(&self.manifest().name)?;
+        admin::check_trim(&self.manifest().name)?;
+        self.drop_before(before).await
+    }
+
+    /// The same for this node itself, which may shorten a system log.
+    pub(crate) async fn drop_before(&self, before: u64) -> Result<u64, LogsError> {
         let View { committed, role, leader, .. } = self.view.borrow().clone();
         if role != Role::Leader {
             return Err(LogsError::NotLeader { leader: leader.map(|id| id.0) });

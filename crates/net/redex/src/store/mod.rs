@@ -114,6 +114,7 @@ impl Store {
             is_full: Arc::default(),
             list: list.clone(),
             names: names.clone(),
+            entry_check: options.entry_check.clone(),
             leading: watch::Sender::new(0),
             broken,
         };

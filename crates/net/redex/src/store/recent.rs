@@ -44,6 +44,12 @@ impl Recent {
         self.by_id.get(id).copied()
     }
 
+    /// Whether the append of an event would be here.
+    pub(crate) fn reaches(&self, event: u64) -> bool {
+        let oldest = self.order.front().and_then(|(_, id)| self.get(id));
+        oldest.is_some_and(|(_, head)| head.first <= event)
+    }
+
     /// The time from which on all appends are known.
     pub(crate) fn since(&self) -> UnixMillis {
         self.since

@@ -289,7 +289,11 @@ impl Task {
         if let Some(error) = self.closed() {
             return Err(Box::new((reply, error)));
         }
-        if let Some((entry, head)) = self.disk.recent.get(id) {
+        let done = match self.disk.done(id, *at) {
+            Ok(done) => done,
+            Err(error) => return Err(Box::new((reply, error))),
+        };
+        if let Some((entry, head)) = done {
             // Appends wait in the order of their entries.
             let at = self.waiting.partition_point(|other| other.entry.index <= entry.index);
             self.waiting.insert(at, Waiting { entry, head, reply });

@@ -181,3 +181,20 @@ async fn a_replica_gets_its_manifest_again_and_the_only_one_says_that_it_is_miss
         tokio::time::sleep(Duration::from_millis(600)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_with_an_id_and_a_place_is_recognised_long_afterwards() {
+    let mut mesh = Mesh::start(1).await;
+    let log = mesh.member(0).storage.logs().create("x", Settings::default()).await.unwrap();
+    log.append_once([1; 16], 0, vec!["same".into()]).await.unwrap();
+    // More than a node reads again when it starts.
+    for _ in 0..10 {
+        log.append(vec![0; 1 << 20]).await.unwrap();
+    }
+    mesh.stop(0).await;
+    mesh.start_member(0).await;
+    let log = mesh.log(0, "x").await;
+    assert_eq!(log.append_once([1; 16], 0, vec!["same".into()]).await.unwrap().first, 0);
+    let other = log.append_once([2; 16], 0, vec!["same".into()]).await;
+    assert!(matches!(other, Err(LogsError::Moved { next: 11, .. })), "{other:?}");
+}

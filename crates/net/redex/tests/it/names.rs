@@ -185,3 +185,19 @@ async fn a_list_of_which_no_copy_is_left_begins_again_if_people_say_so() {
     logs.create("z", Settings::replicas(1)).await.unwrap().append("1").await.unwrap();
     assert_eq!(logs.open("y").await.unwrap().name(), "y");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_leader_shortens_the_list_and_nobody_removes_it() {
+    let mesh = Mesh::start(1).await;
+    let logs = mesh.member(0).storage.logs();
+    logs.create("kept", Settings::default()).await.unwrap();
+    let list = logs.open("sys/names").await.unwrap();
+    assert!(matches!(list.trim(1).await, Err(LogsError::Denied(_))));
+    assert!(matches!(list.append("junk").await, Err(LogsError::Denied(_))));
+    assert!(matches!(logs.remove(list.id()).await, Err(LogsError::Denied(_))));
+    list.append_batch(vec![r#"{"Removed":{"id":"0"}}"#.into(); 1_100]).await.unwrap();
+    while list.status().await.unwrap().log.first == 0 {
+        pause().await;
+    }
+    logs.open("kept").await.unwrap();
+}

@@ -1,0 +1,191 @@
+//! How a node follows the admin log and obeys it.
+//!
+//! Invariants: a node that starts obeys what it knew when it stopped, until it has read the log to its end. It
+//! changes nothing meanwhile, for [`START_READ_TIME`] at most to find the log, and as long again to read it. So
+//! a mesh still repairs itself if the log has no majority.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use net_node::NodeId;
+use net_reconcile::{Paused, Reconciler};
+use net_redex::{ADMIN_LOG, Log, Logs, LogsError, Position};
+use net_types::UnixMillis;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::board::{PAUSES, wall_clock};
+use crate::limits::START_READ_TIME;
+use crate::record::MeshKey;
+use crate::standing::Standing;
+use crate::state::Admin;
+
+/// Time between two questions for the list of logs, while the node starts.
+const LIST_RETRY: Duration = Duration::from_millis(100);
+/// Longest wait for a time of the wall clock, which people may set.
+const CLOCK_LOOK: Duration = Duration::from_secs(60);
+/// The wait while nothing changes by itself.
+const FOREVER: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// See the module.
+#[derive(Clone)]
+pub(crate) struct Follower {
+    pub(crate) own: NodeId,
+    pub(crate) logs: Logs,
+    pub(crate) reconciler: Reconciler,
+    pub(crate) mesh: MeshKey,
+    /// Until when this node is to be empty, while it is in maintenance and has not reported.
+    pub(crate) due: watch::Sender<Option<UnixMillis>>,
+    /// What the node obeys.
+    pub(crate) standing: watch::Sender<Standing>,
+}
+
+/// The sequence number after the last event. [`Log::end`] is greater after a recovery, which leaves a gap.
+async fn after_last(log: &Log) -> Result<u64, LogsError> {
+    let (mut events, mut next) = (log.read(Position::Start).await?, 0);
+    while let Some(event) = events.next().await {
+        next = event?.seq + 1;
+    }
+    Ok(next)
+}
+
+/// The same, once the log has a leader.
+async fn end_of(log: &Log) -> u64 {
+    let mut pause = PAUSES.0;
+    loop {
+        if let Ok(end) = after_last(log).await {
+            return end;
+        }
+        sleep(pause).await;
+        pause = (2 * pause).min(PAUSES.1);
+    }
+}
+
+impl Follower {
+    /// Obeys what the node knew when it stopped.
+    pub(crate) fn remember(&self, file: &Path) {
+        match Standing::load(file) {
+            Ok(standing) => self.publish(standing),
+            Err(error) => {
+                tracing::warn!(target: "net::operators", ?file, %error, "cannot read the last commands of operators");
+            }
+        }
+    }
+
+    /// Saves each change of what the node obeys, and ends commands whose time is over.
+    pub(crate) async fn keep(self, file: PathBuf, mut changes: watch::Receiver<Standing>) {
+        loop {
+            if timeout(self.obey(), changes.changed()).await.is_err() {
+                continue;
+            }
+            let (standing, file) = (changes.borrow_and_update().clone(), file.clone());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || standing.save(&file)).await
+            {
+                tracing::warn!(target: "net::operators", %error, "cannot save the commands of operators");
+            }
+        }
+    }
+
+    /// Follows the log once there is one.
+    pub(crate) async fn follow(self, paused: Paused) {
+        let has_log = timeout(START_READ_TIME, self.has_log()).await.ok();
+        if has_log == Some(false) {
+            self.publish(Standing::default());
+        }
+        let mut paused = (has_log == Some(true)).then_some(paused);
+        let (mut is_late, mut gaps) = (has_log.is_none(), BTreeSet::new());
+        loop {
+            let log = self.logs.listed(ADMIN_LOG, None).await;
+            if std::mem::take(&mut is_late) {
+                // The node has found its mesh only now.
+                paused = Some(self.reconciler.pause());
+            }
+            self.follow_log(&log, paused.take(), &mut gaps).await;
+        }
+    }
+
+    /// Whether the mesh has an admin log, once that is certain.
+    async fn has_log(&self) -> bool {
+        let decided = async {
+            loop {
+                match self.logs.is_listed(ADMIN_LOG).await {
+                    Ok(is_listed) => return is_listed,
+                    Err(_) => sleep(LIST_RETRY).await,
+                }
+            }
+        };
+        tokio::select! {
+            _ = self.logs.listed(ADMIN_LOG, None) => true,
+            is_listed = decided => is_listed,
+        }
+    }
+
+    /// Follows one log until another one has its name, or events were lost.
+    async fn follow_log(&self, log: &Log, mut paused: Option<Paused>, gaps: &mut BTreeSet<u64>) {
+        let (mut admin, mut next) = (Admin::new(self.mesh), 0);
+        let mut events = log.tail(Position::Start);
+        let mut replaced = pin!(self.logs.listed(ADMIN_LOG, Some(log.id())));
+        let (mut end, mut asked) = (None, pin!(end_of(log)));
+        let (mut is_late, mut deadline) = (false, pin!(sleep(START_READ_TIME)));
+        loop {
+            // Without a leader, the longest part of the log that the node has ever read counts.
+            let is_read = end.map_or_else(|| is_late && next > self.known(log), |end| next >= end);
+            if is_read {
+                self.publish(Standing { log: log.id().to_owned(), next, ..admin.standing() });
+            }
+            paused.take_if(|_| is_read || is_late);
+            tokio::select! {
+                found = &mut asked, if end.is_none() => end = Some(found),
+                () = &mut deadline, if !is_late => is_late = true,
+                _ = &mut replaced => return,
+                batch = events.next_batch() => match batch {
+                    Some(Ok(batch)) => {
+                        // The log keeps all events. If some are missing, it was recovered from an older copy.
+                        let first = batch.front().map_or(next, |event| event.seq);
+                        if first != next && gaps.insert(first) {
+                            return;
+                        }
+                        for event in batch {
+                            next = event.seq + 1;
+                            let applied = admin.apply(&event.data, event.time);
+                            if applied.is_none() {
+                                tracing::warn!(target: "net::operators", seq = event.seq, "an unknown entry of the admin log");
+                            }
+                            tracing::debug!(target: "net::operators", ?applied, "an entry of the admin log");
+                        }
+                    }
+                    failed => {
+                        tracing::debug!(target: "net::operators", ?failed, "cannot follow the admin log");
+                        sleep(PAUSES.0).await;
+                        events = log.tail(Position::Event(next));
+                    }
+                },
+            }
+        }
+    }
+
+    /// How many events of a log the node obeys.
+    fn known(&self, log: &Log) -> u64 {
+        let standing = self.standing.borrow();
+        if standing.log == log.id() { standing.next } else { 0 }
+    }
+
+    fn publish(&self, new: Standing) {
+        self.standing.send_if_modified(|known| std::mem::replace(known, new) != *known);
+        self.obey();
+    }
+
+    /// Does what the log says, and returns the time until that changes by itself.
+    fn obey(&self) -> Duration {
+        // The borrow lasts, so that no older commands overwrite newer ones.
+        let (standing, now) = (self.standing.borrow(), wall_clock());
+        let (conditions, next) = standing.conditions(now);
+        let due = standing.report_of(self.own, now);
+        self.reconciler.set_conditions(conditions);
+        self.due.send_if_modified(|known| std::mem::replace(known, due) != due);
+        let pause = next.map(|next| Duration::from_millis(next.0.saturating_sub(now.0)));
+        pause.map_or(FOREVER, |pause| pause.min(CLOCK_LOOK))
+    }
+}

@@ -34,6 +34,9 @@ fuzz_target!(|input: &[u8]| {
     aspen_coordination::each_request(&mut check);
     aspen_secrets::each_request(&mut check);
     aspen_dns::each_request(&mut check);
+    aspen_jobs::each_request(&mut check);
+    aspen_schedules::each_request(&mut check);
+    aspen_hooks::each_request(&mut check);
 });
 
 fn check<R: Request>(frame: Option<&RequestFrame>, bytes: &Bytes) {

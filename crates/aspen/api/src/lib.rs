@@ -32,7 +32,9 @@ pub use frame::{
 };
 pub use key::{Extent, Key, KeyError, KeyRange, LeaseId, MemberId, Prefix, Revision};
 pub use key_set::KeySet;
-pub use needs::{Action, Needs, Over, RESERVED_PREFIXES, Right};
+pub use needs::{
+    Action, HOOK_JOBS, Needs, Over, RESERVED_PREFIXES, Right, SHELL_JOBS, WASM_JOBS, runs_commands,
+};
 pub use net_wire::{MeshTicket, choice, numbers, record, schema as codec};
 pub use number::{Level, Number, family};
 pub use request::{Kind, Request, RequestVisitor};

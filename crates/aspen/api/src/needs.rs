@@ -27,6 +27,20 @@ pub const RESERVED_PREFIXES: [&str; 17] = [
     "_deploy:",
 ];
 
+/// The type of jobs that run a command. See [`runs_commands`].
+pub const SHELL_JOBS: &str = "shell";
+/// The type of jobs that nodes run themselves. It needs the capability `job:wasm`, and no shorter prefix covers
+/// it: a node cannot limit the time and memory that compiling a module takes.
+pub const WASM_JOBS: &str = "wasm";
+/// The start of the types of jobs that deliver the events of hooks. They need an administrator, since they
+/// carry values of any key and are signed.
+pub const HOOK_JOBS: &str = "hook:";
+
+/// Whether the jobs of a type run commands: `shell`, and `shell:POOL`. They need rights of their own.
+pub fn runs_commands(job_type: &str) -> bool {
+    job_type.strip_prefix(SHELL_JOBS).is_some_and(|pool| pool.is_empty() || pool.starts_with(':'))
+}
+
 /// What a caller must be allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Needs<'a> {
@@ -47,7 +61,7 @@ impl<'a> Needs<'a> {
     }
 }
 
-/// A right to do something with keys, logs or daemons.
+/// A right to do something with keys, logs, daemons or jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Right<'a> {
     /// What is done.
@@ -88,7 +102,7 @@ pub enum Over<'a> {
     /// carried out, so its service gets the keys that the caller may touch
     /// ([`Caller::reach`](crate::service::Caller::reach)).
     LeaseKeys,
-    /// Blobs: at least one key or daemon, whichever, since both need blobs.
+    /// Blobs: at least one key, daemon or job, whichever, since all of them need blobs.
     Blobs,
     /// A name within a service that keeps its state under reserved keys: the rights over the key of
     /// that name decide.
@@ -97,6 +111,13 @@ pub enum Over<'a> {
     Logs(&'a Prefix),
     /// The daemons whose names start so. Neither rights over keys nor over logs count.
     Daemons(&'a Prefix),
+    /// The jobs of this type: to submit, read and change them.
+    Jobs(&'a str),
+    /// The same jobs: to take and finish them.
+    Worker(&'a str),
+    /// Jobs whose types are known where the request is carried out. Its service asks
+    /// [`Caller::may_use_jobs`](crate::service::Caller::may_use_jobs).
+    JobTypes,
 }
 
 impl Over<'_> {
@@ -106,9 +127,14 @@ impl Over<'_> {
         let overlaps = |reserved: &&str| match self {
             Over::Key(key) => key.as_bytes().starts_with(reserved.as_bytes()),
             Over::Range(range) => range.reaches(reserved.as_bytes()),
-            Over::LeaseKeys | Over::Blobs | Over::Name(_) | Over::Logs(_) | Over::Daemons(_) => {
-                false
-            }
+            Over::LeaseKeys
+            | Over::Blobs
+            | Over::Name(_)
+            | Over::Logs(_)
+            | Over::Daemons(_)
+            | Over::Jobs(_)
+            | Over::Worker(_)
+            | Over::JobTypes => false,
         };
         RESERVED_PREFIXES.into_iter().find(overlaps)
     }

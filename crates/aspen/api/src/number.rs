@@ -40,6 +40,12 @@ pub mod family {
     pub const DNS: u16 = 610;
     /// Installing and calling plugins.
     pub const PLUGIN: u16 = 670;
+    /// Jobs and their workers.
+    pub const JOB: u16 = 700;
+    /// Schedules of jobs.
+    pub const SCHEDULE: u16 = 710;
+    /// Hooks.
+    pub const HOOK: u16 = 720;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -62,6 +68,9 @@ pub mod family {
             SECRETS => "the secrets service",
             DNS => "the DNS service",
             PLUGIN => "the plugin service",
+            JOB => "the job service",
+            SCHEDULE => "the schedule service",
+            HOOK => "the hook service",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

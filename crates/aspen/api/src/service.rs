@@ -26,7 +26,7 @@ use crate::{ApiError, KeySet, Kind, Level, Needs, RequestFrame, RequestId, Revis
 
 pub use interceptor::Interceptor;
 pub use member::Member;
-pub use registry::{Registry, RegistryError, Services};
+pub use registry::{Others, Registry, RegistryError, Services};
 pub use routes::{RouteCounts, Routes};
 pub use times::{RequestTimes, Work};
 
@@ -115,11 +115,19 @@ pub struct Caller {
     /// The id under which a write is to be applied once. A service passes it to the one transaction
     /// that carries the request out.
     pub request_id: Option<RequestId>,
-    /// The keys of leases that the caller may touch; `None` means all. If the lease has another key, the
-    /// request is refused with `FORBIDDEN`.
+    /// The keys of leases, or the types of jobs, that the caller may touch; `None` means all. If the lease has
+    /// another key, the request is refused with `FORBIDDEN`.
     pub reach: Option<KeySet>,
     /// Whether a service of another member asks. It sees the store itself, without plugins before it.
     pub is_service: bool,
+}
+
+impl Caller {
+    /// Whether the caller of a request that needs [`Over::JobTypes`](crate::Over::JobTypes) may use the jobs of
+    /// a type.
+    pub fn may_use_jobs(&self, job_type: &str) -> bool {
+        self.reach.as_ref().is_none_or(|types| types.has_job_type(job_type))
+    }
 }
 
 /// What a node decides about a request before its service sees it.

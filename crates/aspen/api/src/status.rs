@@ -18,7 +18,7 @@ record! {
 request! {
     /// Asks a member how the cluster is. The member asks all others.
     pub struct GetStatus {
-        /// Whether the answer names locks, queues, services and plugins, which not every caller may list.
+        /// Whether the answer names locks, queues, services, plugins and jobs, which not every caller may list.
         pub has_names: bool,
     }
     number: family::STATUS, 0;
@@ -82,6 +82,8 @@ pub struct ClusterStatus {
     pub services: Vec<ServiceStatus>,
     /// Plugins on the member that made the report.
     pub plugins: Vec<PluginStatus>,
+    /// Jobs, schedules and hooks; absent if the leader does not answer, or the caller may not see names.
+    pub work: Option<WorkStatus>,
 }
 
 /// A member of the cluster. What it does not tell is absent.
@@ -192,4 +194,70 @@ pub struct PluginStatus {
     pub version: String,
     /// Its state.
     pub state: String,
+}
+
+/// Jobs, schedules and hooks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WorkStatus {
+    /// The first types of jobs by name.
+    pub jobs: Vec<JobTypeStatus>,
+    /// The first schedules by name.
+    pub schedules: Vec<ScheduleStatus>,
+    /// The first hooks by name.
+    pub hooks: Vec<HookStatus>,
+    /// Whether a list is cut.
+    pub has_more: bool,
+}
+
+/// The jobs of a type that the cluster keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobTypeStatus {
+    /// The type.
+    pub name: String,
+    /// Workers that take it.
+    pub workers: u64,
+    /// Jobs that wait for a worker.
+    pub pending: u64,
+    /// Jobs that wait for their time, a retry, or other jobs.
+    pub delayed: u64,
+    /// Jobs that run.
+    pub running: u64,
+    /// Jobs that have completed.
+    pub completed: u64,
+    /// Dead letters.
+    pub failed: u64,
+}
+
+/// A schedule of jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ScheduleStatus {
+    /// Its name.
+    pub name: String,
+    /// Its times, for people.
+    pub when: String,
+    /// Time until its next run; absent if it is paused or has no more.
+    pub next_in_ms: Option<u64>,
+    /// The id of its last job.
+    pub last_job: Option<String>,
+    /// Why it cannot submit its next job.
+    pub problem: Option<String>,
+}
+
+/// A hook.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HookStatus {
+    /// Its name.
+    pub name: String,
+    /// What it watches.
+    pub source: String,
+    /// What it starts, without the path of a URL.
+    pub target: String,
+    /// Events that it has had.
+    pub events: u64,
+    /// Why it reads no events, or why its last delivery failed.
+    pub problem: Option<String>,
 }

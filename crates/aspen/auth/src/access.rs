@@ -1,6 +1,8 @@
 //! Whether a token's capabilities cover what a request needs.
 
-use aspen_api::{Action, Key, KeyRange, KeySet, Needs, Over, Prefix, Right};
+use aspen_api::{
+    Action, HOOK_JOBS, Key, KeyRange, KeySet, Needs, Over, Prefix, Right, runs_commands,
+};
 use thiserror::Error;
 
 use crate::Capability;
@@ -60,10 +62,16 @@ impl Grant {
         match over {
             Over::Key(key) | Over::Name(key) => self.key(action, key)?,
             Over::Range(range) => self.range(action, range)?,
-            Over::Blobs if self.0.iter().any(|own| matches!(own, Capability::Daemon { .. })) => {}
+            Over::Blobs if self.0.iter().any(needs_blobs) => {}
             Over::Blobs => self.some(action)?,
             Over::Logs(logs) => self.logs(action, logs)?,
             Over::Daemons(daemons) => self.daemons(daemons)?,
+            Over::Jobs(job_type) => self.jobs(job_type)?,
+            Over::Worker(job_type) => self.worker(job_type)?,
+            Over::JobTypes => {
+                let types = Some(self.job_types()).filter(|types| !types.is_empty());
+                return types.map(Some).ok_or_else(|| Denied("use any job".to_owned()));
+            }
             Over::LeaseKeys => {
                 self.some(action)?;
                 let own = KeySet::under(self.0.iter().filter_map(|own| own.scope(action)));
@@ -101,12 +109,48 @@ impl Grant {
         }
     }
 
+    fn job_types(&self) -> KeySet {
+        let prefixes = self.0.iter().filter_map(|own| match own {
+            Capability::Job { prefix } => Some(prefix.clone()),
+            _ => None,
+        });
+        KeySet::job_types(prefixes, self.0.contains(&Capability::Shell {}))
+    }
+
+    fn jobs(&self, job_type: &str) -> Result<(), Denied> {
+        match (self.job_types().has_job_type(job_type), runs_commands(job_type)) {
+            (true, _) => Ok(()),
+            (false, true) => {
+                Err(Denied("run commands; that needs the capability `shell`".to_owned()))
+            }
+            (false, false) if job_type == aspen_api::WASM_JOBS => {
+                Err(Denied("run modules on nodes; that needs the capability `job:wasm`".to_owned()))
+            }
+            (false, false) => Err(Denied(format!("use jobs of the type {job_type}"))),
+        }
+    }
+
+    fn worker(&self, job_type: &str) -> Result<(), Denied> {
+        match !job_type.starts_with(HOOK_JOBS)
+            && self.0.iter().any(|own| own.allows_worker(job_type))
+        {
+            true => Ok(()),
+            false => Err(Denied(format!("be a worker for jobs of the type {job_type}"))),
+        }
+    }
+
     fn some(&self, action: Action) -> Result<(), Denied> {
         match self.0.iter().any(|own| own.scope(action).is_some()) {
             true => Ok(()),
             false => Err(Denied(format!("{action} any key"))),
         }
     }
+}
+
+/// Whether a capability is about daemons or jobs, whose programs and large values are blobs.
+fn needs_blobs(capability: &Capability) -> bool {
+    use Capability::{Daemon, Job, Shell, Worker};
+    matches!(capability, Daemon { .. } | Job { .. } | Worker { .. } | Shell {})
 }
 
 #[cfg(test)]
@@ -202,6 +246,45 @@ mod tests {
         assert!(may(&["admin"], ReadKey::newest(key("_sys:x"))));
         assert!(!may(&["full:", "delegate"], InitCluster {}));
         assert!(may(&["admin"], InitCluster {}));
+    }
+
+    #[test]
+    fn commands_and_hooks_are_not_among_the_jobs_of_a_prefix() {
+        let allows = |capabilities: &[&str], over| {
+            grant(capabilities).permits(&Needs::right(Action::Write, over)).is_ok()
+        };
+        assert!(
+            allows(&["job:mail."], Over::Jobs("mail.send"))
+                && allows(&["job:wasm"], Over::Jobs("wasm"))
+                && allows(&["job:"], Over::Jobs("shellfish"))
+        );
+        assert!(
+            allows(&["shell"], Over::Jobs("shell"))
+                && allows(&["worker:shell"], Over::Worker("shell"))
+        );
+        assert!(
+            allows(&["worker:"], Over::Worker("resize"))
+                && allows(&["admin"], Over::Jobs("hook:a"))
+        );
+        assert!(
+            allows(&["shell"], Over::Jobs("shell:db"))
+                && allows(&["worker:shell"], Over::Worker("shell:db"))
+        );
+        for (capabilities, over) in [
+            (&["job:mail."][..], Over::Jobs("mail")),
+            (&["job:", "job:shell", "worker:shell", "full:"], Over::Jobs("shell")),
+            (&["job:", "job:shell:"], Over::Jobs("shell:db")),
+            (&["worker:", "worker:shell:web"], Over::Worker("shell:db")),
+            (&["shell"], Over::Jobs("shellfish")),
+            (&["worker:", "worker:shel", "shell"], Over::Worker("shell")),
+            (&["job:", "job:hook:", "shell"], Over::Jobs("hook:a")),
+            (&["worker:", "worker:hook:"], Over::Worker("hook:a")),
+            (&["job:", "job:was", "shell"], Over::Jobs("wasm")),
+            (&["job:"], Over::Worker("resize")),
+            (&["worker:", "full:"], Over::JobTypes),
+        ] {
+            assert!(!allows(capabilities, over), "{capabilities:?} {over:?}");
+        }
     }
 
     /// What a token may do to a lease that holds `keys`.

@@ -3,18 +3,18 @@
 use core::fmt;
 use core::str::FromStr;
 
-use aspen_api::{Action, Key, KeyRange, Prefix};
+use aspen_api::{Action, Key, KeyRange, Prefix, WASM_JOBS, runs_commands};
 use thiserror::Error;
 
 use crate::limits::MAX_POLICY_NAME_BYTES;
 
 aspen_api::choice! {
     /// One thing that a token allows. Text: `read:PREFIX`, `write:PREFIX`, `delete:PREFIX`, `full:PREFIX`,
-    /// `log-read:PREFIX`, `log-write:PREFIX`, `log-full:PREFIX`, `daemon:PREFIX`, `policy:NAME`, `admin`,
-    /// `delegate`.
+    /// `log-read:PREFIX`, `log-write:PREFIX`, `log-full:PREFIX`, `daemon:PREFIX`, `policy:NAME`, `job:PREFIX`,
+    /// `worker:PREFIX`, `shell`, `admin`, `delegate`.
     ///
     /// A prefix names the keys that start with it, but none under a reserved prefix of the cluster:
-    /// those need [`Capability::ClusterAdmin`]. Logs and daemons have prefixes of their own.
+    /// those need [`Capability::ClusterAdmin`]. Logs, daemons and jobs have prefixes of their own.
     pub enum Capability {
         /// Reads keys.
         Read {
@@ -65,11 +65,23 @@ aspen_api::choice! {
             /// Its name.
             name: String [MAX_POLICY_NAME_BYTES],
         } = 12,
+        /// Submits, schedules, reads and changes jobs, but none that run commands. Modules need `job:wasm`.
+        Job {
+            /// The start of their types.
+            prefix: Prefix,
+        } = 13,
+        /// Takes and finishes jobs. Jobs that run commands need `worker:shell` or `worker:shell:POOL`.
+        Worker {
+            /// The start of their types.
+            prefix: Prefix,
+        } = 14,
+        /// Submits, schedules, reads and changes jobs that run commands.
+        Shell {} = 15,
     }
 }
 
 impl Capability {
-    /// The start of the names that this is about, if it is about names.
+    /// The start of the keys, logs or daemons that this is about, if it is about some.
     pub fn prefix(&self) -> Option<&Prefix> {
         match self {
             Self::Full { prefix }
@@ -80,7 +92,12 @@ impl Capability {
             | Self::LogWrite { prefix }
             | Self::LogFull { prefix }
             | Self::Daemon { prefix } => Some(prefix),
-            Self::ClusterAdmin {} | Self::Delegate {} | Self::Policy { .. } => None,
+            Self::ClusterAdmin {}
+            | Self::Delegate {}
+            | Self::Policy { .. }
+            | Self::Job { .. }
+            | Self::Worker { .. }
+            | Self::Shell {} => None,
         }
     }
 
@@ -93,7 +110,10 @@ impl Capability {
             | Self::LogWrite { .. }
             | Self::LogFull { .. }
             | Self::Daemon { .. }
-            | Self::Policy { .. } => return None,
+            | Self::Policy { .. }
+            | Self::Job { .. }
+            | Self::Worker { .. }
+            | Self::Shell {} => return None,
             Self::Full { prefix } => (prefix, action),
             Self::Read { prefix } => (prefix, Action::Read),
             Self::Write { prefix } => (prefix, Action::Write),
@@ -137,6 +157,14 @@ impl Capability {
         }
     }
 
+    /// Whether this allows to be a worker for the jobs of a type.
+    pub(crate) fn allows_worker(&self, job_type: &str) -> bool {
+        let Self::Worker { prefix } = self else { return false };
+        let covers =
+            |own: &str| job_type.starts_with(own) && runs_commands(own) == runs_commands(job_type);
+        prefix.as_text().is_some_and(covers)
+    }
+
     /// Whether a token with this may hand on `other`.
     pub fn contains(&self, other: &Self) -> bool {
         match other {
@@ -152,7 +180,16 @@ impl Capability {
             Self::LogWrite { prefix } => self.allows_logs(Action::Write, prefix),
             Self::LogFull { prefix } => self.allows_logs(Action::Delete, prefix),
             Self::Daemon { prefix } => self.allows_daemons(prefix),
-            Self::Policy { .. } => *self == Self::ClusterAdmin {} || self == other,
+            Self::Policy { .. } | Self::Shell {} => *self == Self::ClusterAdmin {} || self == other,
+            Self::Job { prefix } => match self {
+                Self::Job { .. } if prefix.as_text() == Some(WASM_JOBS) => self == other,
+                Self::Job { prefix: own } => prefix.as_bytes().starts_with(own.as_bytes()),
+                _ => *self == Self::ClusterAdmin {},
+            },
+            Self::Worker { prefix } => {
+                *self == Self::ClusterAdmin {}
+                    || prefix.as_text().is_some_and(|types| self.allows_worker(types))
+            }
         }
     }
 }
@@ -169,6 +206,9 @@ impl fmt::Display for Capability {
             Self::LogFull { prefix } => write!(f, "log-full:{prefix}"),
             Self::Daemon { prefix } => write!(f, "daemon:{prefix}"),
             Self::Policy { name } => write!(f, "policy:{name}"),
+            Self::Job { prefix } => write!(f, "job:{prefix}"),
+            Self::Worker { prefix } => write!(f, "worker:{prefix}"),
+            Self::Shell {} => f.write_str("shell"),
             Self::ClusterAdmin {} => f.write_str("admin"),
             Self::Delegate {} => f.write_str("delegate"),
         }
@@ -180,7 +220,7 @@ impl fmt::Display for Capability {
 #[error(
     "no capability: {0:?}; for keys, write read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX; for logs, \
      log-read:PREFIX, log-write:PREFIX or log-full:PREFIX; for daemons, daemon:PREFIX; for secrets, \
-     policy:NAME; or admin or delegate"
+     policy:NAME; for jobs, job:PREFIX, worker:PREFIX or shell; or admin or delegate"
 )]
 pub struct CapabilityError(String);
 
@@ -193,6 +233,7 @@ impl FromStr for Capability {
         match (text, scoped) {
             ("admin", _) => Ok(Self::ClusterAdmin {}),
             ("delegate", _) => Ok(Self::Delegate {}),
+            ("shell", _) => Ok(Self::Shell {}),
             (_, Some(("policy", Ok(name)))) => match name.as_text() {
                 Some(name) if (1..=MAX_POLICY_NAME_BYTES).contains(&name.len()) => {
                     Ok(Self::Policy { name: name.to_owned() })
@@ -212,6 +253,8 @@ impl FromStr for Capability {
                 "log-write" => Ok(Self::LogWrite { prefix }),
                 "log-full" => Ok(Self::LogFull { prefix }),
                 "daemon" => Ok(Self::Daemon { prefix }),
+                "job" => Ok(Self::Job { prefix }),
+                "worker" => Ok(Self::Worker { prefix }),
                 _ => Err(error()),
             },
             _ => Err(error()),
@@ -247,6 +290,9 @@ mod tests {
             "log-full:a",
             "daemon:b",
             "policy:team-a",
+            "job:mail.",
+            "worker:",
+            "shell",
         ] {
             assert_eq!(capability(text).to_string(), text);
         }
@@ -275,7 +321,16 @@ mod tests {
         assert!(contains("admin", "log-full:") && contains("admin", "daemon:"));
         assert!(contains("daemon:a", "daemon:ab") && !contains("daemon:ab", "daemon:a"));
         assert!(contains("admin", "policy:a") && contains("policy:a", "policy:a"));
+        assert!(contains("job:a", "job:ab") && contains("worker:", "worker:a"));
+        assert!(contains("admin", "shell") && contains("worker:shell", "worker:shell"));
         for (outer, inner) in [
+            ("job:", "shell"),
+            ("job:", "job:wasm"),
+            ("job:", "worker:a"),
+            ("job:ab", "job:a"),
+            ("worker:", "worker:shell"),
+            ("worker:shell", "shell"),
+            ("full:", "job:"),
             ("policy:a", "policy:ab"),
             ("full:", "policy:a"),
             ("policy:a", "read:"),

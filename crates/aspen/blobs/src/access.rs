@@ -19,9 +19,10 @@ const GRANT: Duration = Duration::from_secs(120);
 numbers! {
     /// What a client wants to do with blobs. Each includes those before it.
     pub enum Rights {
-        /// Read blobs whose hash it knows. The token must allow to read some key, or to run a daemon.
+        /// Read blobs whose hash it knows. The token must allow to read some key, to run a daemon or to use
+        /// jobs.
         Read = 0,
-        /// Store blobs. The token must allow to write some key, or to run a daemon.
+        /// Store blobs. The token must allow to write some key, to run a daemon or to use jobs.
         Write = 1,
         /// List and release the blobs of others. The token must be one of an administrator.
         Manage = 2,

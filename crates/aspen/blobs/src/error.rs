@@ -1,6 +1,6 @@
 //! Why a client could not use the blobs of a cluster.
 
-use aspen_api::ApiError;
+use aspen_api::{ApiError, ErrorCode};
 use net_blobs::BlobError;
 use thiserror::Error;
 
@@ -13,4 +13,16 @@ pub enum BlobsError {
     /// The members that store blobs could not do it.
     #[error(transparent)]
     Blob(#[from] BlobError),
+}
+
+impl From<BlobsError> for ApiError {
+    fn from(error: BlobsError) -> Self {
+        match error {
+            BlobsError::Request(error) => error,
+            BlobsError::Blob(BlobError::Invalid(text)) => {
+                Self::new(ErrorCode::InvalidRequest, text)
+            }
+            BlobsError::Blob(error) => Self::new(ErrorCode::ServiceUnavailable, error.to_string()),
+        }
+    }
 }

@@ -74,20 +74,39 @@ pub async fn stored(client: &Client, value: Bytes) -> Result<Bytes, BlobsError> 
     if !is_large(&value) {
         return Ok(value);
     }
+    with_blobs(client, Rights::Write, |blobs| {
+        let value = value.clone();
+        async move { stored_in(&blobs, value).await }
+    })
+    .await
+}
+
+/// The same for a node, which has the blobs at hand.
+pub async fn stored_in(blobs: &Blobs, value: Bytes) -> Result<Bytes, BlobError> {
+    if !is_large(&value) {
+        return Ok(value);
+    }
     check(value.len() as u64)?;
-    let put = |blobs: Blobs| {
-        let value = Cursor::new(value.clone());
-        async move { put(&blobs, value).await }
-    };
-    Ok(with_blobs(client, Rights::Write, put).await?.to_value())
+    Ok(put(blobs, Cursor::new(value)).await?.to_value())
 }
 
 /// The value that a key stands for: what it holds, or the blob to which that refers.
 pub async fn loaded(client: &Client, held: Bytes) -> Result<Bytes, BlobsError> {
+    if Reference::of(&held).is_none() {
+        return Ok(held);
+    }
+    with_blobs(client, Rights::Read, |blobs| {
+        let held = held.clone();
+        async move { loaded_from(&blobs, held).await }
+    })
+    .await
+}
+
+/// The same for a node, which has the blobs at hand.
+pub async fn loaded_from(blobs: &Blobs, held: Bytes) -> Result<Bytes, BlobError> {
     let Some(reference) = Reference::of(&held) else { return Ok(held) };
     check(reference.bytes)?;
-    let get = |blobs: Blobs| async move { get(&blobs, reference).await };
-    Ok(with_blobs(client, Rights::Read, get).await?.into())
+    Ok(get(blobs, reference).await?.into())
 }
 
 fn check(bytes: u64) -> Result<(), BlobError> {

@@ -9,6 +9,8 @@ mod dns;
 mod election;
 mod guarded;
 mod held;
+mod hook;
+mod job;
 mod kv;
 mod lease;
 mod lock;
@@ -30,6 +32,7 @@ mod service;
 pub(crate) mod token;
 mod top;
 mod transit;
+pub(crate) mod worker;
 
 use std::path::PathBuf;
 
@@ -43,6 +46,8 @@ pub(crate) use cluster::ClusterCommand;
 pub(crate) use counter::CounterCommand;
 pub(crate) use dns::DnsCommand;
 pub(crate) use election::ElectionCommand;
+pub(crate) use hook::HookCommand;
+pub(crate) use job::JobCommand;
 pub(crate) use kv::KvArguments;
 #[cfg(test)]
 pub(crate) use kv::KvCommand;
@@ -65,6 +70,7 @@ pub(crate) use service::ServiceCommand;
 pub(crate) use token::TokenCommand;
 pub(crate) use top::TopArguments;
 pub(crate) use transit::TransitCommand;
+pub(crate) use worker::WorkerCommand;
 
 use crate::outcome::{Failure, Outcome};
 
@@ -93,6 +99,10 @@ Example:
         /// The folder. It is created if it does not exist.
         folder: PathBuf,
     },
+    /// Watch the processes of one job. A worker runs this.
+    #[command(hide = true, name = worker::keeper::COMMAND)]
+    #[command(after_help = "Example:\n  aspen-cli worker start --allow-shell")]
+    KeepJob,
 }
 
 /// Commands about a cluster.
@@ -130,6 +140,15 @@ pub(crate) enum OfCluster {
     /// Queues: each item goes to one worker.
     #[command(subcommand)]
     Queue(QueueCommand),
+    /// Submit, schedule and inspect jobs: work that completes, even if its worker dies.
+    #[command(subcommand)]
+    Job(Box<JobCommand>),
+    /// Run jobs on this machine.
+    #[command(subcommand)]
+    Worker(WorkerCommand),
+    /// Start a webhook, a job or a plugin when keys, members, jobs, blobs or logs change.
+    #[command(subcommand)]
+    Hook(HookCommand),
     /// Find the instances of services.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -193,6 +212,9 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::RateLimit(_)
         | OfCluster::Sequence(_)
         | OfCluster::Queue(_)
+        | OfCluster::Job(_)
+        | OfCluster::Worker(_)
+        | OfCluster::Hook(_)
         | OfCluster::Service(_)
         | OfCluster::Dns(_)
         | OfCluster::Proxy(_)
@@ -227,6 +249,9 @@ pub(crate) async fn run(
         OfCluster::RateLimit(command) => ratelimit::run(client, command).await,
         OfCluster::Sequence(command) => sequence::run(client, command).await,
         OfCluster::Queue(command) => queue::run(client, command).await,
+        OfCluster::Job(command) => job::run(client, token, *command).await,
+        OfCluster::Worker(command) => worker::run(client, token, command).await,
+        OfCluster::Hook(command) => hook::run(client, command).await,
         OfCluster::Service(command) => service::run(client, command).await,
         OfCluster::Dns(command) => dns::run(client, command).await,
         OfCluster::Proxy(command) => proxy::run(client, command).await,

@@ -68,7 +68,7 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn BufRead + Send>, Failure> {
 }
 
 /// The bytes of a file, or of standard input for "-". Of one that is too large no more than the limit is kept.
-fn read(path: &Path, limit: usize, what: &'static str) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read(path: &Path, limit: usize, what: &'static str) -> Result<Vec<u8>, Failure> {
     let fail = |error: std::io::Error| {
         Failure::usage(format!("cannot read the {what} from {}: {error}", named(path)))
     };

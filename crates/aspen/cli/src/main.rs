@@ -71,6 +71,7 @@ fn run(cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
         Command::Completions { shell } => {
             return Ok(commands::completions::script(shell, &mut words::help(Cli::command())));
         }
+        Command::KeepJob => return Ok(commands::worker::keeper::run()),
         Command::ManPages { folder } => {
             return commands::completions::manual(&folder, words::help(Cli::command()));
         }

@@ -77,7 +77,8 @@ impl Printer {
     }
 }
 
-fn say(text: &str) {
+/// Writes to stderr.
+pub(crate) fn say(text: &str) {
     // There is nowhere left to report that stderr is closed.
     let _ = io::stderr().lock().write_all(text.as_bytes());
 }

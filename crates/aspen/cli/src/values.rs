@@ -1,6 +1,7 @@
 //! Values as they are typed and shown.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use aspen_api::Key;
 use bytes::Bytes;
@@ -25,6 +26,11 @@ pub(crate) fn shown_value(value: &[u8]) -> String {
         Ok(text) => text.escape_debug().to_string(),
         Err(_) => format!("base64:{}", BASE64.encode(value)),
     }
+}
+
+/// A time as requests have it.
+pub(crate) fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// A continuation token as text.

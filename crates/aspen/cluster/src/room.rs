@@ -93,7 +93,12 @@ impl Rooms {
                  from it or make it larger. Writes are accepted again as soon as there is room",
             )
         })?;
-        ensure(!self.is_low() || !adds_data(command), || {
+        if self.is_low() && adds_data(command) { self.ensure_ample() } else { Ok(()) }
+    }
+
+    /// `DISK_FULL` while writes that add data are refused.
+    pub(crate) fn ensure_ample(&self) -> Result<(), ApiError> {
+        ensure(!self.is_low(), || {
             let whose = match self.own {
                 Room::Ample => "the data disks of too many voters are",
                 Room::Scarce | Room::Spent | Room::Full => "the data disk of the leader is",

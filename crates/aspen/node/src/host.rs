@@ -10,7 +10,7 @@ use net_blobs::{Access, StorageOptions};
 use net_host::{Host, HostError, HostOptions};
 use net_node::NodeId;
 
-use crate::counter;
+use crate::{counter, maintenance};
 
 /// The clients that were let in.
 #[derive(Clone, Default)]
@@ -71,7 +71,8 @@ pub(crate) async fn start(
     // It names all daemons and logs, of which a client may have a right to some alone.
     let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
     let daemons = net_daemons::HostOptions { natives: counter::natives(), ..daemons };
-    let options = HostOptions { logs, blobs, daemons, secret: None };
+    let remains = Some(maintenance::remains(node));
+    let options = HostOptions { logs, blobs, daemons, secret: None, remains };
     let mut host = Host::start(mesh, folder, options).await?;
     host.answer(mesh, may_ask)?;
     host.show(mesh, may_watch)?;

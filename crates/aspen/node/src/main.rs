@@ -12,6 +12,7 @@ mod host;
 mod http;
 mod identity;
 mod machine;
+mod maintenance;
 mod parts;
 mod recover;
 mod run_error;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::Level;
-use aspen_api::service::{Interceptor, Origin, Registry, Service, Services};
+use aspen_api::service::{Interceptor, Origin, Others, Registry, Service, Services};
 use aspen_cluster::disk::{Disk, DiskFile, FolderLock, FsDisk, MemoryDisk, is_full};
 use aspen_cluster::{
     ClusterConfig, ClusterNode, ClusterServices, MeshTransport, NodeStore, Refused, RequestServer,
@@ -35,6 +35,7 @@ use crate::host::{self, Clients};
 use crate::http::{self, HttpSettings};
 use crate::identity::{Identity, IdentityError, random};
 use crate::machine::{self, Machines};
+use crate::maintenance;
 use crate::run_error::RunError;
 use crate::settings::{Settings, SettingsError, StorageBackend};
 use crate::status::{self, Cluster, StatusService};
@@ -141,6 +142,7 @@ impl Parts {
             }
             Identity::formed(&folder)?;
         }
+        site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
         whole.begin(Cluster::new(node.clone(), mesh.clone(), server.services(Origin::Process)));
         let callers = settings.http.services(&server, settings.tokens.is_required);
@@ -155,7 +157,8 @@ impl Parts {
         metrics.register(host.logs().collector())?;
         let own_services = server.services(Origin::Process);
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
-        let work = part.work.into_iter().collect();
+        let mut work: JoinSet<()> = part.work.into_iter().collect();
+        work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
         let moving = keep_address(&folder, &node, known, own)?;
         tracing::info!(
@@ -363,6 +366,7 @@ fn site(
         blobs: Blobs::through(mesh, mesh.node_id()),
         tokens: settings.tokens.policy(settings.http.origin() != Origin::Process),
         referrers: Referrers::default(),
+        others: Others::default(),
         mesh: mesh.clone(),
         folder: settings.data_dir.clone(),
         member: Arc::new(node.clone()),

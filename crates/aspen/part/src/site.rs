@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use aspen_api::ApiError;
-use aspen_api::service::{BoxFuture, Member, Origin};
+use aspen_api::service::{BoxFuture, Member, Origin, Others};
 use aspen_auth::Verified;
 use bytes::Bytes;
 use net_blobs::Blobs;
@@ -43,6 +43,8 @@ pub struct Site<S> {
     pub tokens: Option<TokenPolicy>,
     /// The rows of all parts that need blobs.
     pub referrers: Referrers,
+    /// The services of all systems. They answer once the node has started.
+    pub others: Others,
     /// The node in the mesh.
     pub mesh: MeshNode,
     /// The data folder. Each system has a folder of its own in it.

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_api::service::{BoxFuture, Member};
+use aspen_api::service::{BoxFuture, Member, Others};
 use aspen_api::{ApiError, ErrorCode, MemberId};
 use aspen_auth::{Rejection, Verifier};
 use net_blobs::{BlobError, BlobStorage, Blobs};
@@ -66,6 +66,7 @@ pub async fn site<S>(
         blobs: Blobs::through(&mesh, mesh.node_id()),
         tokens: Some(TokenPolicy::Ignored),
         referrers: Referrers::default(),
+        others: Others::default(),
         mesh,
         folder: folder.as_ref().to_owned(),
         member: Arc::new(Alone),

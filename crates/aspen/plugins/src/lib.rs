@@ -13,6 +13,7 @@ mod counts;
 mod events;
 mod host;
 mod intercept;
+mod jobs;
 mod json;
 pub mod limits;
 mod modules;
@@ -43,7 +44,10 @@ pub fn part<S: KeyValueStore + Clone>(
     site: &Site<S>,
     settings: Settings,
 ) -> Result<Part, InvalidSetting> {
-    let plugins = Arc::new(Plugins::new(Arc::new(Shared::new(site.clone(), settings))));
+    let slots = settings.wasm_job_slots;
+    let shared = Arc::new(Shared::new(site.clone(), settings));
+    let plugins = Arc::new(Plugins::new(shared.clone()));
     let interceptors: Vec<Arc<dyn Interceptor>> = vec![Arc::new(Intercept(plugins.clone()))];
-    Ok(Part { interceptors, ..Part::service(PluginService::new(plugins)) })
+    let part = Part { interceptors, ..Part::service(PluginService::new(plugins)) };
+    Ok(if slots > 0 { part.work(jobs::run(shared, slots)) } else { part })
 }

@@ -32,6 +32,10 @@ pub struct Settings {
         default_value = "verify"
     )]
     pub plugin_signatures: SignaturePolicy,
+    /// WebAssembly jobs that this node runs at the same time, each with up to 128 MiB; 0 for none.
+    #[arg(long, env = "ASPEN_WASM_JOB_SLOTS", value_name = "COUNT", default_value_t = 2)]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=64))]
+    pub wasm_job_slots: u32,
 }
 
 /// See the module.

@@ -88,7 +88,7 @@ fn lifetime(ttl: Option<Duration>) -> Lifetime {
     }
 }
 
-fn invalid(error: impl std::fmt::Display) -> Error {
+pub(crate) fn invalid(error: impl std::fmt::Display) -> Error {
     Error::new(ErrorKind::InvalidArgument, error.to_string())
 }
 
@@ -160,7 +160,7 @@ impl Cluster {
         self.unless_closed(answer).await?.map_err(of_cluster)
     }
 
-    async fn unless_closed<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+    pub(crate) async fn unless_closed<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
         let mut is_closed = self.inner.is_closed.subscribe();
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! What the SDKs of all languages share: the keys, locks, leases and queues of a cluster.
+//! What the SDKs of all languages share: the keys, locks, leases, queues and jobs of a cluster.
 //!
 //! [`Cluster::connect`] finds the development cluster of this machine, or takes a ticket. Keys are text, values
 //! are bytes. Errors are those of `net-sdk`, with the cluster's own code. Bindings begin with [`Engine`].
@@ -8,6 +8,8 @@
 
 mod cluster;
 mod error;
+mod job_worker;
+mod jobs;
 mod lease;
 mod lock;
 mod queue;
@@ -20,7 +22,7 @@ pub use cluster::{Cluster, Entry, Scan};
 pub use lease::Lease;
 pub use lock::{Lock, LockOptions};
 pub use queue::{EnqueueOptions, Message, Queue};
-pub use surface::{Engine, surface};
+pub use surface::{Engine, Surface, job_surface, surface};
 pub use transaction::{Committed, Condition, Step};
 pub use watch::{Change, Watch};
 pub use worker::Worker;

@@ -60,7 +60,7 @@ pub struct EnqueueOptions {
     pub deduplication_id: Option<String>,
 }
 
-fn ms(time: Duration) -> u64 {
+pub(crate) fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -10,6 +10,8 @@ use net_sdk::{
     record,
 };
 
+use crate::job_worker::{JobWorker, RunningJob};
+use crate::jobs::{JobInfo, Jobs};
 use crate::queue::EnqueueOptions;
 use crate::transaction::{Condition, Step};
 use crate::{
@@ -22,8 +24,16 @@ record! {
     Change { kind, key, value, revision, previous }
 }
 
-/// All classes that languages see, and the records with their fields.
-pub fn surface() -> (Vec<&'static Class>, Vec<(&'static str, &'static [&'static str])>) {
+/// Classes, and records with their fields.
+pub type Surface = (Vec<&'static Class>, Vec<(&'static str, &'static [&'static str])>);
+
+/// What the operation `Cluster.jobs` leads to. The packages for Python and TypeScript have it.
+pub fn job_surface() -> Surface {
+    (vec![Jobs::CLASS, JobWorker::CLASS, RunningJob::CLASS], vec![(JobInfo::NAME, JobInfo::FIELDS)])
+}
+
+/// What all languages see.
+pub fn surface() -> Surface {
     let (mut classes, mut records) = net_sdk::surface();
     classes.extend([Engine::CLASS, Cluster::CLASS, Held::CLASS, Lease::CLASS, Queue::CLASS]);
     records.extend([
@@ -117,6 +127,7 @@ operations! {
             Ok(lease)
         };
         queue(name: String) => kv.queue(&name).map(Arc::new);
+        jobs() => Ok(Arc::new(Jobs(Cluster::clone(&kv))));
         close() => {
             kv.close().await;
             Ok(())

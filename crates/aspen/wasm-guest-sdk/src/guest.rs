@@ -10,12 +10,12 @@
 use std::marker::PhantomData;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::functions::address;
 use crate::{AspenPlugin, Event, HostError, Response, host};
 
-/// The memory that a plugin shares with the host. For [`register_plugin!`](crate::register_plugin) alone.
+/// The memory that a plugin shares with the host. For the macros of this crate alone.
 pub struct Guest<P> {
     buffers: Mutex<Buffers>,
     plugin: PhantomData<fn() -> P>,
@@ -35,7 +35,7 @@ fn done(result: Result<(), HostError>) -> Vec<u8> {
     .into()
 }
 
-impl<P: AspenPlugin> Guest<P> {
+impl<P> Guest<P> {
     /// A guest without any memory yet.
     #[expect(clippy::new_without_default, reason = "statics need a constant function")]
     pub const fn new() -> Self {
@@ -63,7 +63,7 @@ impl<P: AspenPlugin> Guest<P> {
         address(input.as_mut_ptr())
     }
 
-    fn answer(&self, at: i32, len: i32, act: fn(&[u8]) -> Vec<u8>) -> i64 {
+    fn answer(&self, at: i32, len: i32, act: impl FnOnce(&[u8]) -> Vec<u8>) -> i64 {
         let Buffers { input, answer } = &mut *self.buffers();
         let len = len as u32 as usize;
         let is_ours = len == 0 || at == address(input.as_ptr());
@@ -74,6 +74,20 @@ impl<P: AspenPlugin> Guest<P> {
         (u64::from(address(answer.as_ptr()) as u32) << 32 | answer.len() as u64) as i64
     }
 
+    /// `run_job`. The answer is 0 and the result, or 1 and the error.
+    pub fn run_job(&self, at: i32, len: i32, job: fn(Value) -> Result<Value, HostError>) -> i64 {
+        self.answer(at, len, |data| {
+            log_panics();
+            let data = if data.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(data) };
+            match data.map_err(HostError::from).and_then(job) {
+                Ok(result) => format!("\0{result}").into(),
+                Err(error) => format!("\x01{error}").into(),
+            }
+        })
+    }
+}
+
+impl<P: AspenPlugin> Guest<P> {
     /// `plugin_info`.
     pub fn info(&self, at: i32, len: i32) -> i64 {
         self.answer(at, len, |_| P::MANIFEST.into())

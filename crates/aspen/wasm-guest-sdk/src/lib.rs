@@ -148,3 +148,46 @@ macro_rules! register_plugin {
         };
     };
 }
+
+/// Makes the module of a job from a function, for `aspen-cli job run --file MODULE`.
+///
+/// The function gets the job's data and returns its result. It can [log](host::log_info_msg), and reaches
+/// nothing else.
+///
+/// ```
+/// use aspen_wasm_guest_sdk::{HostError, Value, json, register_job};
+///
+/// fn double(data: Value) -> Result<Value, HostError> {
+///     let number = data.as_i64().ok_or_else(|| HostError::new("INVALID", "expected a number"))?;
+///     Ok(json!(2 * number))
+/// }
+///
+/// register_job!(double);
+/// ```
+#[macro_export]
+macro_rules! register_job {
+    ($job:expr) => {
+        #[cfg(not(target_arch = "wasm32"))]
+        const _: fn($crate::Value) -> Result<$crate::Value, $crate::HostError> = $job;
+
+        #[cfg(target_arch = "wasm32")]
+        const _: () = {
+            static GUEST: $crate::Guest<()> = $crate::Guest::new();
+
+            #[unsafe(no_mangle)]
+            extern "C" fn aspen_abi_version() -> i32 {
+                $crate::ABI_VERSION
+            }
+
+            #[unsafe(no_mangle)]
+            extern "C" fn aspen_reserve(len: i32) -> i32 {
+                GUEST.reserve(len)
+            }
+
+            #[unsafe(no_mangle)]
+            extern "C" fn run_job(input: i32, len: i32) -> i64 {
+                GUEST.run_job(input, len, $job)
+            }
+        };
+    };
+}

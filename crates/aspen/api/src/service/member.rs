@@ -3,7 +3,7 @@
 use net_types::{EntityId, NodeId};
 
 use super::BoxFuture;
-use crate::MemberId;
+use crate::{ApiError, MemberId};
 
 /// A node as a member of its cluster. What it says is what the node knows: another node may lead by now.
 pub trait Member: Send + Sync + 'static {
@@ -16,8 +16,20 @@ pub trait Member: Send + Sync + 'static {
     /// Log time now, in Unix milliseconds, as this node would stamp an entry.
     fn log_time_ms(&self) -> u64;
 
+    /// This node's wall clock, in Unix milliseconds. Dates need it: log time stands still while the whole
+    /// cluster is down, and may stay behind afterwards.
+    fn wall_ms(&self) -> u64 {
+        self.log_time_ms()
+    }
+
+    /// `DISK_FULL` while disks are almost full. Writes under `_sys:` pass even then, so a service asks this
+    /// before it stores the data of users there.
+    fn ensure_room(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     /// Waits until this node begins or ceases to lead, or leads in another term than `known`. Returns the term
-    /// in which it leads, if it does.
+    /// in which it leads, if it does. A node that stops ceases to lead here, so that its work ends.
     ///
     /// A leader that was replaced hears of it late. Its work does no harm if each transaction compares the rows
     /// that it read.
@@ -32,6 +44,11 @@ pub trait Member: Send + Sync + 'static {
     /// The identities of the members, this node included, as far as it knows them.
     fn member_entities(&self) -> Vec<EntityId> {
         Vec::new()
+    }
+
+    /// Ends once the members may have changed since this call. Call it before you look at them.
+    fn members_change(&self) -> BoxFuture<'static, ()> {
+        Box::pin(core::future::pending())
     }
 
     /// The members in the mesh, this node included, as far as it knows them.

@@ -3,7 +3,7 @@
 use core::future::ready;
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -239,5 +239,28 @@ impl Services {
             guard.reached(response.applied).await;
         }
         response.result
+    }
+}
+
+/// The services of a node as its own systems see them: with all rights. Clones are handles of the same
+/// services.
+///
+/// It holds the registry weakly, since the registry holds the systems.
+#[derive(Clone, Debug, Default)]
+pub struct Others(Arc<OnceLock<Weak<Registry>>>);
+
+impl Others {
+    /// Names the services, once all exist.
+    pub fn set(&self, services: &Services) {
+        let is_first = self.0.set(Arc::downgrade(&services.registry)).is_ok();
+        debug_assert!(is_first, "the services of a node do not change");
+    }
+
+    /// Carries out one request like [`Services::ask`]. It has no request id, and another member answers it
+    /// within 30 seconds. `SERVICE_UNAVAILABLE` while the node starts or stops.
+    pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
+        let absent = || ApiError::new(ErrorCode::ServiceUnavailable, "the node starts or stops");
+        let registry = self.0.get().and_then(Weak::upgrade).ok_or_else(absent)?;
+        Services::new(registry, Origin::Process).ask(None, request).await
     }
 }

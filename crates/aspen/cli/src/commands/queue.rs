@@ -22,6 +22,7 @@ use super::guarded::parse_ttl;
 use crate::input;
 use crate::outcome::{Failure, Outcome};
 use crate::values::json_value;
+use crate::values::millis;
 use consume::Dequeue;
 
 #[derive(Debug, Subcommand)]
@@ -221,10 +222,6 @@ impl ItemOptions {
         let (ttl_ms, delay_ms) = (self.ttl.map(millis), millis(self.delay));
         NewItem { payload, ttl_ms, delay_ms, group: self.group.clone(), deduplication_id }
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    time.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 pub(super) async fn run(client: &Client, command: QueueCommand) -> Result<Outcome, Failure> {

@@ -43,17 +43,8 @@ pub(super) async fn run(
     arguments: RunArguments,
 ) -> Result<Outcome, Failure> {
     let secrets = Secrets::new(client, source)?;
-    let mut variables = BTreeMap::new();
-    for path in &arguments.paths {
-        let found = read(&secrets, &arguments.mount, path, None).await?;
-        for (field, value) in found["data"].as_object().into_iter().flatten() {
-            let (name, value) = variable(&arguments.prefix, field, value)
-                .map_err(|why| Failure::usage(format!("the field {field:?} of {path} {why}")))?;
-            if variables.insert(name.clone(), value).is_some() {
-                return Err(Failure::usage(format!("two fields become the variable {name}")));
-            }
-        }
-    }
+    let variables =
+        variables(&secrets, &arguments.mount, &arguments.paths, &arguments.prefix).await?;
     // The command may run for months, and needs no connection.
     client.shutdown().await;
     let Some((program, rest)) = arguments.command.split_first() else {
@@ -64,6 +55,27 @@ pub(super) async fn run(
     command.args(rest).envs(variables);
     let code = Process::spawn(command)?.end(&mut signals).await?;
     Ok(ended_with(code))
+}
+
+/// The fields of secrets as environment variables.
+pub(super) async fn variables(
+    secrets: &Secrets<'_>,
+    mount: &str,
+    paths: &[String],
+    prefix: &str,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let mut variables = BTreeMap::new();
+    for path in paths {
+        let found = read(secrets, mount, path, None).await?;
+        for (field, value) in found["data"].as_object().into_iter().flatten() {
+            let (name, value) = variable(prefix, field, value)
+                .map_err(|why| Failure::usage(format!("the field {field:?} of {path} {why}")))?;
+            if variables.insert(name.clone(), value).is_some() {
+                return Err(Failure::usage(format!("two fields become the variable {name}")));
+            }
+        }
+    }
+    Ok(variables)
 }
 
 /// Whether a variable has programs load or run something. Who writes a secret is not to decide that.

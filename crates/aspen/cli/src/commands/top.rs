@@ -120,8 +120,14 @@ fn lines(status: &ClusterStatus, width: usize) -> Vec<String> {
     ];
     let numbers = numbers.map(|(name, value)| format!("{name} {value}")).join("   ");
     all.extend([String::new(), numbers, String::new()]);
-    let tables =
-        [members(status), latencies(status), locks(status), queues(status), services(status)];
+    let tables = [
+        members(status),
+        latencies(status),
+        locks(status),
+        queues(status),
+        jobs(status),
+        services(status),
+    ];
     for (table, more) in tables.iter().flatten() {
         all.extend(table.lines(width));
         all.extend(more.clone());
@@ -191,6 +197,26 @@ fn queues(status: &ClusterStatus) -> Section {
         table.row([queue.name.clone()].into_iter().chain(numbers));
     }
     section(status.queue_count, status.queues.len(), table, "queues")
+}
+
+fn jobs(status: &ClusterStatus) -> Section {
+    let types = &status.work.as_ref().filter(|work| !work.jobs.is_empty())?.jobs;
+    let mut table = Table::new(&[
+        "JOB TYPE",
+        " WORKERS",
+        " PENDING",
+        " DELAYED",
+        " RUNNING",
+        " COMPLETED",
+        " FAILED",
+    ]);
+    for of in types {
+        let numbers = [of.workers, of.pending, of.delayed, of.running, of.completed, of.failed];
+        table.row(
+            [of.name.clone()].into_iter().chain(numbers.map(|count| Number(count).to_string())),
+        );
+    }
+    Some((table, None))
 }
 
 fn services(status: &ClusterStatus) -> Section {

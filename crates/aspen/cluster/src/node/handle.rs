@@ -16,6 +16,7 @@ use aspen_kv::{ReplicatedState, Store};
 use bytes::Bytes;
 use net_log::EntryId;
 use net_types::{EntityId, Instant, PeerAddr, lock};
+use tokio::sync::Notify;
 
 use super::auth::{AuthContext, Permit};
 use super::consensus::{Consensus, MembersWatch};
@@ -46,6 +47,8 @@ pub(super) struct Parts {
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) service: RaftService,
     pub(super) backup: Backup,
+    /// Tells when the node begins to drain.
+    pub(super) drains: Notify,
 }
 
 impl ClusterNode {
@@ -93,6 +96,12 @@ impl ClusterNode {
     /// Whether the node finishes what is under way, and takes nothing new.
     pub fn is_draining(&self) -> bool {
         self.0.replica.watchers().is_closed()
+    }
+
+    /// Ends all waits of requests, and the work that systems do while the node leads.
+    pub(crate) fn begin_to_drain(&self) {
+        self.0.replica.watchers().close();
+        self.0.drains.notify_waiters();
     }
 
     /// Log time now, in Unix milliseconds, as this node would stamp an entry.
@@ -241,6 +250,12 @@ impl ClusterNode {
     /// node leads.
     pub async fn transfer_leader(&self, target: Option<MemberId>) -> Result<(), ApiError> {
         self.0.members.transfer_leader(target).await
+    }
+
+    /// Hands leadership to a voter that `is_fit` and has nearly the whole log, and waits until another node
+    /// leads. `CONFLICT` if there is no such voter.
+    pub async fn hand_to_one(&self, is_fit: impl Fn(MemberId) -> bool) -> Result<(), ApiError> {
+        self.0.members.hand_to_one(|id| is_fit(MemberId(id))).await
     }
 
     /// Puts the node's own addresses in place of `old`, the one that members know, and returns once

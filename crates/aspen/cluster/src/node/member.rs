@@ -21,17 +21,31 @@ impl Member for ClusterNode {
         Self::log_time_ms(self)
     }
 
+    fn wall_ms(&self) -> u64 {
+        self.0.consensus.config.clock.wall().0
+    }
+
+    fn ensure_room(&self) -> Result<(), aspen_api::ApiError> {
+        self.0.condition.rooms.get().ensure_ample()
+    }
+
     fn leadership(&self, known: Option<u64>) -> BoxFuture<'static, Option<u64>> {
-        let consensus = self.0.consensus.clone();
+        let node = self.clone();
         // It begins before the first look, so that no change is missed.
         let mut changes = self.watch_members();
         Box::pin(async move {
             loop {
-                let term = consensus.leading_term();
+                let drains = node.0.drains.notified();
+                let term = node.0.consensus.leading_term().filter(|_| !node.is_draining());
                 if term != known {
                     return term;
                 }
-                if !changes.changed().await {
+                let is_running = tokio::select! {
+                    biased;
+                    is_running = changes.changed() => is_running,
+                    () = drains => true,
+                };
+                if !is_running {
                     // The node has stopped. What works while it leads is dropped with its service.
                     pending::<()>().await;
                 }
@@ -45,6 +59,15 @@ impl Member for ClusterNode {
 
     fn member_entities(&self) -> Vec<EntityId> {
         self.cluster_state().nodes.iter().map(|member| member.addr.entity_id).collect()
+    }
+
+    fn members_change(&self) -> BoxFuture<'static, ()> {
+        let mut changes = self.watch_members();
+        Box::pin(async move {
+            if !changes.changed().await {
+                pending::<()>().await;
+            }
+        })
     }
 
     fn is_leader(&self) -> bool {

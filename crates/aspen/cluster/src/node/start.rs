@@ -153,7 +153,8 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         tasks: Mutex::default(),
     });
     let backup = Backup::default();
-    Parts { consensus, condition, roll_call, replica, members, upkeep, service, backup }
+    let drains = tokio::sync::Notify::new();
+    Parts { consensus, condition, roll_call, replica, members, upkeep, service, backup, drains }
 }
 
 impl ClusterNode {

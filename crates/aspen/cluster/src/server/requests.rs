@@ -11,7 +11,6 @@ use std::time::Duration;
 use aspen_api::cluster::Done;
 use aspen_api::service::{self, Origin, Registry, RouteCounts, Services};
 use aspen_api::{ApiError, Response, Revision};
-use aspen_kv::ReplicatedState;
 use bytes::Bytes;
 use net_metrics::{Families, collector};
 use net_node::{HandlerFuture, MeshNode, RpcContext, RpcHandler, ServeError, ServeHandle};
@@ -134,7 +133,7 @@ impl RequestServer {
     /// Refuses new requests and waits at most `limit` for those under way; whether none is left.
     pub async fn drain(&self, limit: Duration) -> bool {
         self.0.is_draining.store(true, Ordering::Relaxed);
-        self.0.node.replica().watchers().close();
+        self.0.node.begin_to_drain();
         let drained = async {
             loop {
                 let idle = self.0.idle.notified();

@@ -77,6 +77,7 @@ impl NodeProcess {
             .args(["--node-id", &self.number.to_string()])
             .arg("--seal-key-file")
             .arg(self.folder.with_extension("seal-key"))
+            .args(["--webhook-allow", "loopback"])
             .args(&self.flags)
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| is_passed_on(name)))

@@ -20,6 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::report::{Answer, Earlier, Facts, Look};
 use super::sample::Sample;
+use super::work::work;
 
 /// Time for which a look serves later viewers.
 const FRESH: Duration = Duration::from_secs(1);
@@ -93,8 +94,10 @@ impl Cluster {
         last.earlier.heard.retain(|id, _| members.iter().any(|member| member.node_id == *id));
         last.earlier.heard.extend(answers.iter().map(|(id, answer)| (*id, answer.sample.at)));
         let facts = self.reach.facts(members).await;
+        let work = tokio::time::timeout(PATIENCE, work(&self.reach.own, facts.now_ms)).await;
         let look = Look { facts: &facts, answers: &answers, earlier: &last.earlier };
-        let report = Arc::new(look.report());
+        let report =
+            Arc::new(ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() });
         last.keep(samples(answers));
         last.report = Some((Instant::now(), report.clone()));
         report

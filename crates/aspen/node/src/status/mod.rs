@@ -3,14 +3,15 @@
 //! The page works without JavaScript: it reloads itself. With JavaScript it updates in place.
 //!
 //! Invariants: the page's callers are those that may read `/metrics`; values of keys are never shown, and names
-//! of locks, queues, services and plugins only to callers that may list them; while no one looks, nothing is
-//! measured; all viewers share one look at the cluster ([`look`]).
+//! of locks, queues, services, plugins and jobs only to callers that may list them; while no one looks, nothing
+//! is measured; all viewers share one look at the cluster ([`look`]).
 
 mod buckets;
 mod look;
 mod page;
 mod report;
 mod sample;
+mod work;
 
 use std::sync::{Arc, OnceLock};
 

@@ -4,7 +4,9 @@
 
 use std::fmt::{self, Display, Formatter, Write};
 
-use aspen_api::status::{ClusterStatus, Count, MemberStatus};
+use aspen_api::status::{
+    ClusterStatus, Count, HookStatus, JobTypeStatus, MemberStatus, ScheduleStatus, WorkStatus,
+};
 use net_console::{Number, age};
 
 const STYLE: &str = include_str!("page.css");
@@ -81,6 +83,9 @@ fn sections(status: &ClusterStatus) -> String {
         ("latency", "Latency", latencies(status)),
         ("locks", "Locks", locks(status)),
         ("queues", "Queues", queues(status)),
+        ("jobs", "Jobs", work(status, |work| &work.jobs, jobs)),
+        ("schedules", "Schedules", work(status, |work| &work.schedules, schedules)),
+        ("hooks", "Hooks", work(status, |work| &work.hooks, hooks)),
         ("services", "Services", services(status)),
         ("plugins", "Plugins", plugins(status)),
     ];
@@ -244,15 +249,82 @@ fn locks(status: &ClusterStatus) -> String {
 fn queues(status: &ClusterStatus) -> String {
     let rows = status.queues.iter().map(|queue| {
         let number = |count| at_least(count, queue.has_more);
-        let dead = match queue.dead {
-            0 => number(0),
-            dead => format!("<span class=\"alarm\">{}</span>", number(dead)),
-        };
+        let dead = alarm(number(queue.dead), queue.dead > 0);
         let name = Text(&queue.name).to_string();
         [name, number(queue.ready), number(queue.delayed), number(queue.in_flight), dead]
     });
     let table = table("", ["Name", "Ready", "Delayed", "In flight", "Dead"], rows);
     named(status, status.queue_count, status.queues.len(), table)
+}
+
+fn alarm(html: String, is_bad: bool) -> String {
+    if is_bad { format!("<span class=\"alarm\">{html}</span>") } else { html }
+}
+
+/// One list of jobs, schedules or hooks.
+fn work<T>(
+    status: &ClusterStatus,
+    list: fn(&WorkStatus) -> &Vec<T>,
+    table: fn(&[T]) -> String,
+) -> String {
+    match &status.work {
+        Some(work) if work.has_more && !list(work).is_empty() => {
+            table(list(work))
+                + "<p class=\"soft\">The list may be cut. <code>aspen-cli</code> shows all.</p>\n"
+        }
+        Some(work) => named(status, None, list(work).len(), table(list(work))),
+        None if status.are_names_hidden => named(status, None, 0, String::new()),
+        None => "<p class=\"soft\">Unknown: no leader answers.</p>\n".to_owned(),
+    }
+}
+
+fn jobs(types: &[JobTypeStatus]) -> String {
+    let number = |count| Number(count).to_string();
+    let rows = types.iter().map(|of| {
+        let workers = alarm(number(of.workers), of.workers == 0 && of.pending > 0);
+        let [pending, delayed, running, completed] =
+            [of.pending, of.delayed, of.running, of.completed].map(number);
+        [
+            Text(&of.name).to_string(),
+            workers,
+            pending,
+            delayed,
+            running,
+            completed,
+            alarm(number(of.failed), of.failed > 0),
+        ]
+    });
+    table(
+        "cards counts",
+        ["Type", "Workers", "Pending", "Delayed", "Running", "Completed", "Failed"],
+        rows,
+    )
+}
+
+/// A name, with a problem below it.
+fn troubled(name: &str, problem: Option<&String>) -> String {
+    let problem =
+        problem.map(|problem| format!(" <small class=\"alarm\">{}</small>", Text(problem)));
+    format!("{}{}", Text(name), problem.unwrap_or_default())
+}
+
+fn schedules(schedules: &[ScheduleStatus]) -> String {
+    let rows = schedules.iter().map(|of| {
+        let next = of
+            .next_in_ms
+            .map_or_else(|| UNKNOWN.to_owned(), |ms| format!("in {}", age(ms.div_ceil(1_000))));
+        let last = Text(of.last_job.as_deref().unwrap_or(UNKNOWN)).to_string();
+        [troubled(&of.name, of.problem.as_ref()), Text(&of.when).to_string(), last, next]
+    });
+    table("names", ["Name", "When", "Last job", "Next run"], rows)
+}
+
+fn hooks(hooks: &[HookStatus]) -> String {
+    let rows = hooks.iter().map(|of| {
+        let route = format!("{} <small>{}</small>", Text(&of.source), Text(&of.target));
+        [troubled(&of.name, of.problem.as_ref()), route, Number(of.events).to_string()]
+    });
+    table("names", ["Name", "Source and target", "Events"], rows)
 }
 
 fn services(status: &ClusterStatus) -> String {
@@ -290,6 +362,24 @@ mod tests {
         assert_eq!(page.matches(shown).count(), 13, "{page}");
         assert_eq!(page.matches("<script").count(), 1);
         assert!(!page.contains("<img") && !page.contains('\u{202e}'));
+    }
+
+    #[test]
+    fn hostile_texts_of_schedules_and_hooks_are_shown_as_text() {
+        let text = || "<img>".to_owned();
+        let schedule =
+            ScheduleStatus { when: text(), problem: Some(text()), ..ScheduleStatus::default() };
+        let hook = HookStatus {
+            source: text(),
+            target: text(),
+            problem: Some(text()),
+            ..HookStatus::default()
+        };
+        let work =
+            WorkStatus { schedules: vec![schedule], hooks: vec![hook], ..WorkStatus::default() };
+        let status = ClusterStatus { work: Some(work), ..ClusterStatus::default() };
+        assert_eq!(render(&status, "").matches("&lt;img&gt;").count(), 5);
+        assert!(!render(&without_names(status), "").contains("img&gt;"));
     }
 
     #[test]

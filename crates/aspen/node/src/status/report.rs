@@ -102,6 +102,7 @@ impl Look<'_> {
             queues: survey.map(queues).unwrap_or_default(),
             services: survey.map(services).unwrap_or_default(),
             plugins: facts.plugins.iter().map(plugin).collect(),
+            work: None,
         }
     }
 
@@ -231,6 +232,7 @@ pub(super) fn without_names(status: ClusterStatus) -> ClusterStatus {
         queues: Vec::new(),
         services: Vec::new(),
         plugins: Vec::new(),
+        work: None,
         ..status
     }
 }

@@ -203,3 +203,19 @@ async fn each_event_is_counted_once_when_the_leader_dies_with_the_daemon() {
 async fn each_event_is_counted_once_when_the_leader_dies_with_the_daemon_twenty_times() {
     kill_host_and_leader(20).await;
 }
+
+#[test]
+fn a_member_in_maintenance_hands_over_the_leadership_of_the_cluster() {
+    let folder = TempDir::new().unwrap();
+    let nodes = formed(&folder);
+    let cli = Cli::of(&nodes[0]);
+    let leader = || {
+        let members = cli.json(&["cluster", "status"]).json()["nodes"].take();
+        let leader = members.as_array()?.iter().find(|member| member["is_leader"] == true);
+        Some(leader?["node_id"].to_string())
+    };
+    let first = crate::process::until("a leader", leader);
+    let entered = cli.run(&["admin", "enter-maintenance", "--node", &first]);
+    assert_eq!(entered.code, 0, "{}", entered.stderr);
+    crate::process::until("another leader", || leader().filter(|next| *next != first));
+}

@@ -163,6 +163,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("operator add a/b --key HASH", USAGE),
     ("operator ls", 0),
     ("operator rm none", NOT_FOUND),
+    ("operator keep none", NOT_FOUND),
     ("audit", 0),
     ("deck --json", 0),
     ("s3 key revoke none", NOT_FOUND),
@@ -202,6 +203,25 @@ const COMMANDS: &[(&str, i32)] = &[
     ("pki issue none a", NOT_FOUND),
     ("pki revoke none", NOT_FOUND),
     ("pki ls", 0),
+    ("job submit none", 0),
+    ("job run --detach -- true", 0),
+    ("job schedule show none", NOT_FOUND),
+    ("job ls", 0),
+    ("job status", 0),
+    ("job show none-999", NOT_FOUND),
+    ("job wait none-999", NOT_FOUND),
+    ("job logs none-999", NOT_FOUND),
+    ("job retry none-999", NOT_FOUND),
+    ("job cancel none-999", NOT_FOUND),
+    ("job rm none-999", NOT_FOUND),
+    ("worker ls", 0),
+    ("hook add h --on kv:none --job none --force", 0),
+    ("hook ls", 0),
+    ("hook show none", NOT_FOUND),
+    ("hook rm none", NOT_FOUND),
+    ("hook trigger none", NOT_FOUND),
+    ("hook create-url none", NOT_FOUND),
+    ("hook revoke-url none 00", NOT_FOUND),
     ("plugin ls", 0),
     ("plugin show none", NOT_FOUND),
     ("plugin enable none", NOT_FOUND),
@@ -222,8 +242,9 @@ const COMMANDS: &[(&str, i32)] = &[
     ("token revoke TOKEN", 0),
 ];
 
-/// Commands that ask no cluster, or not before they are used.
-const OFFLINE: [&str; 6] = [
+/// Commands that ask no cluster, or not before they are used, or wait for it without end.
+const OFFLINE: [&str; 7] = [
+    "worker start",
     "completions",
     "plugin install",
     "proxy forward",

@@ -11,7 +11,7 @@ use crate::cluster::{join, start};
 use crate::process::{Node, ticket, until};
 
 /// The first node of a cluster with secrets. Its command line finds the first token by itself.
-fn keeper(folder: &TempDir, flags: &[&str]) -> Node {
+pub(crate) fn keeper(folder: &TempDir, flags: &[&str]) -> Node {
     let key = folder.path().join("seal-key").display().to_string();
     start(folder, "1", &[&["--seal-key-file", &key], flags].concat())
 }

@@ -4,10 +4,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
-/// With `UPDATE_GOLDEN` set, writes the file.
-#[test]
-fn the_list_of_operations_is_up_to_date() {
-    let (classes, records) = aspen_sdk::surface();
+fn described((classes, records): aspen_sdk::Surface) -> Value {
     let class = |class: &&net_sdk::Class| {
         let operations =
             class.operations.iter().map(|one| (one.name.to_owned(), json!(one.arguments)));
@@ -16,7 +13,19 @@ fn the_list_of_operations_is_up_to_date() {
     let classes: Map<_, _> = classes.iter().map(class).collect();
     let records: Map<_, _> =
         records.iter().map(|(name, fields)| ((*name).to_owned(), json!(fields))).collect();
-    let text = serde_json::to_string_pretty(&json!({ "classes": classes, "records": records }));
+    json!({ "classes": classes, "records": records })
+}
+
+/// With `UPDATE_GOLDEN` set, writes the file.
+#[test]
+fn the_list_of_operations_is_up_to_date() {
+    let (mut all, mut jobs) =
+        (described(aspen_sdk::surface()), described(aspen_sdk::job_surface()));
+    // Only some languages have jobs, so they stand apart.
+    let entry = all["classes"]["Cluster"].as_object_mut().unwrap().remove("jobs").unwrap();
+    jobs["classes"]["Cluster"] = json!({ "jobs": entry });
+    all["jobs"] = jobs;
+    let text = serde_json::to_string_pretty(&all);
     let text = text.unwrap() + "\n";
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../sdk/vectors/surface.json");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

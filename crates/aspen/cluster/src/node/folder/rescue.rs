@@ -32,12 +32,9 @@ use crate::state::{Progress, StateWriter, StoreError};
 use crate::storage::StateMachine;
 use crate::types::{Member, Membership, Proposed, RaftEntry, StoredMembership, log_id, raft_entry};
 
-/// The new cluster continues at the next multiple of this, far above what the old one can have written since.
-const REVISION_STEP: u64 = 1 << 40;
-
 /// Where a cluster continues that had come so far.
 fn continuation(index: u64) -> u64 {
-    (index / REVISION_STEP + 1) * REVISION_STEP
+    (index / Revision::ERA + 1) * Revision::ERA
 }
 
 /// This node as the only member.

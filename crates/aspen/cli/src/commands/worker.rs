@@ -1,0 +1,234 @@
+//! `worker`: a process that runs a command for each job.
+
+mod attempt;
+pub(crate) mod keeper;
+mod mask;
+mod tree;
+
+use std::path::Path;
+use std::time::Duration;
+
+use aspen_client::Client;
+use aspen_jobs::limits::MAX_WORKER_SLOTS;
+use aspen_jobs::requests::GetJobStats;
+use aspen_jobs::work::Offer;
+use aspen_jobs::{JobType, Policy};
+use aspen_worker::{Worker, WorkerOptions};
+use clap::{ArgGroup, Args, Subcommand};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use net_commands::input::{parse_bytes, parse_duration, parse_time};
+use net_console::Table;
+use net_types::visible;
+use rustix::fs::{Access, access};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use self::attempt::Runner;
+use self::keeper::User;
+pub(crate) use self::keeper::exit_code_in;
+use super::TokenSource;
+use super::guarded::{Signals, ended_with};
+use super::job::{parse_pool, show};
+use crate::outcome::{Failure, Outcome};
+use crate::print::say;
+
+/// Where help lists the limits.
+const LIMITS: &str = "Limits of each job";
+/// Time for the cluster to take the last outcomes of a worker that stops.
+const LEAVE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WorkerCommand {
+    /// Take jobs and run them on this machine, until Ctrl-C.
+    #[command(after_help = "\
+Examples:
+  aspen-cli worker start --allow-shell --slots 4
+  aspen-cli worker start --allow-shell --pool db --user postgres --max-memory 8GiB
+  aspen-cli worker start --type resize -- ./resize.sh
+
+With --type, your command gets the data of a job on its standard input, and may write a result to the
+file $ASPEN_RESULT. Exit code 0 completes the job.
+
+Limits catch mistakes. They are no sandbox: a job can do everything that its user can. See --user.")]
+    Start(Box<Start>),
+    /// List the workers.
+    #[command(after_help = "Example:\n  aspen-cli worker ls")]
+    Ls,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("work").required(true).multiple(true).args(["allow_shell", "types"]))]
+pub(crate) struct Start {
+    /// Run the scripts and commands that others send with `job run`.
+    #[arg(long)]
+    allow_shell: bool,
+    /// Run only those that are sent to this pool; can be repeated.
+    #[arg(long = "pool", value_name = "NAME", value_parser = parse_pool, requires = "allow_shell")]
+    pools: Vec<JobType>,
+    /// Run COMMAND for the jobs of this type; can be repeated.
+    #[arg(long = "type", value_name = "TYPE", requires = "command")]
+    types: Vec<JobType>,
+    /// Jobs that run at the same time.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=MAX_WORKER_SLOTS as i64))]
+    slots: u32,
+    /// Run jobs as this user, who should not be able to read the worker's ticket and token. Needs root.
+    #[arg(long, value_name = "NAME", value_parser = User::find)]
+    user: Option<User>,
+    /// A name for people [default: the machine and the process]
+    #[arg(long)]
+    name: Option<String>,
+    /// Time for running jobs to finish when the worker is told to stop. Others get them afterwards.
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    grace: Duration,
+    /// If the worker dies, others get its jobs after this time.
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_time)]
+    lease: Duration,
+    /// Memory of all its processes together.
+    #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "4GiB", value_parser = parse_bytes)]
+    max_memory: u64,
+    /// Processes at the same time.
+    #[arg(long, help_heading = LIMITS, value_name = "COUNT", default_value_t = 1_024)]
+    max_processes: usize,
+    /// Time of one attempt, whatever the job asks for.
+    #[arg(long, help_heading = LIMITS, value_name = "TIME", default_value = "24h", value_parser = parse_time)]
+    max_time: Duration,
+    /// Output of one attempt.
+    #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "100MiB", value_parser = parse_bytes)]
+    max_output: u64,
+    /// The command for --type.
+    #[arg(last = true, value_name = "COMMAND", requires = "types")]
+    command: Vec<String>,
+    #[arg(from_global)]
+    quiet: bool,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    token: &TokenSource,
+    command: WorkerCommand,
+) -> Result<Outcome, Failure> {
+    match command {
+        WorkerCommand::Start(start) => start.run(client, token).await,
+        WorkerCommand::Ls => list(client).await,
+    }
+}
+
+async fn list(client: &Client) -> Result<Outcome, Failure> {
+    let (mut rows, mut all) = (Table::new(&["NAME", " RUNNING", " SLOTS", "TYPES"]), Vec::new());
+    for worker in client.send(GetJobStats {}).await?.workers {
+        let types: Vec<&str> = worker.types.iter().map(JobType::as_str).collect();
+        rows.row([
+            worker.name.clone(),
+            worker.running.to_string(),
+            worker.slots.to_string(),
+            types.join(", "),
+        ]);
+        all.push(json!({ "name": worker.name, "running": worker.running, "slots": worker.slots, "types": types }));
+    }
+    Ok(show::table(json!({ "count": all.len(), "workers": all }), &rows, "no workers"))
+}
+
+/// Whether a program exists, at its path or in `$PATH`, and may be executed.
+fn can_run(program: &str) -> bool {
+    let is_program = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    match program.contains('/') {
+        true => is_program(Path::new(program)),
+        false => std::env::split_paths(&folders).any(|folder| is_program(&folder.join(program))),
+    }
+}
+
+impl Start {
+    fn note(&self, text: &str) {
+        if !self.quiet {
+            say(&format!("{}\n", visible(text)));
+        }
+    }
+
+    fn options(&self) -> Result<WorkerOptions, Failure> {
+        if let Some(shell) = self.types.iter().find(|of| aspen_api::runs_commands(of.as_str())) {
+            return Err(Failure::usage(format!(
+                "jobs of the type {shell} need --allow-shell, not --type"
+            )));
+        }
+        // A typing error would turn the whole queue into dead letters.
+        if let Some(program) = self.command.first().filter(|program| !can_run(program)) {
+            return Err(Failure::usage(format!(
+                "cannot run {program}: there is no such executable file"
+            )));
+        }
+        let shell = (self.allow_shell && self.pools.is_empty()).then(JobType::shell);
+        let types = shell.iter().chain(&self.pools).chain(&self.types);
+        let offers =
+            types.map(|of| Offer { job_type: of.clone(), policy: Policy::default() }).collect();
+        Ok(WorkerOptions { offers, slots: self.slots, name: self.name.clone(), lease: self.lease })
+    }
+
+    async fn run(&self, client: &Client, token: &TokenSource) -> Result<Outcome, Failure> {
+        let (options, mut signals) = (self.options()?, Signals::listen()?);
+        let types: Vec<String> =
+            options.offers.iter().map(|offer| offer.job_type.to_string()).collect();
+        let worker = Worker::start(client.clone(), options)?;
+        let (name, slots, types) = (worker.name(), self.slots, types.join(", "));
+        self.note(&format!(
+            "worker {name} takes jobs of the type {types}, {slots} at a time. Ctrl-C stops it"
+        ));
+        let runner = Runner { client, token, start: self, is_closing: false.into() };
+        let stop = async {
+            signals.next().await;
+            worker.close();
+            runner.is_closing.set(true);
+            if !self.grace.is_zero() {
+                self.note("running jobs may finish; press Ctrl-C again to give them back now");
+                let _ = timeout(self.grace, signals.next()).await;
+            }
+            worker.interrupt();
+            tokio::select! {
+                code = signals.next_code() => code,
+                () = sleep(keeper::GRACE + LEAVE) => 1,
+            }
+        };
+        let unanswered =
+            "stopped before the cluster had all outcomes; other workers get these jobs";
+        tokio::select! {
+            worked = self.work(&worker, &runner) => worked.map(|()| ended_with(0)),
+            code = stop => Ok(ended_with(code).with_note(unanswered)),
+            never = self.tell_outages(&worker) => never,
+        }
+    }
+
+    /// Runs jobs until the worker is closed and the cluster has all outcomes.
+    async fn work(&self, worker: &Worker, runner: &Runner<'_>) -> Result<(), Failure> {
+        let mut running = FuturesUnordered::new();
+        let ended = loop {
+            tokio::select! {
+                task = worker.next() => match task {
+                    Ok(Some(task)) => running.push(runner.run(task)),
+                    ended => break ended,
+                },
+                Some(()) = running.next() => {}
+            }
+        };
+        if ended.is_err() {
+            worker.interrupt();
+        }
+        while running.next().await.is_some() {}
+        worker.finished().await;
+        Ok(ended.map(drop)?)
+    }
+
+    /// Says when the cluster stops and begins to answer. Never returns.
+    async fn tell_outages<T>(&self, worker: &Worker) -> T {
+        let mut known = None;
+        loop {
+            known = worker.outage(known.is_some()).await;
+            match &known {
+                Some(error) => {
+                    self.note(&format!("the cluster does not answer; retrying: {}", error.message));
+                }
+                None => self.note("the cluster answers again"),
+            }
+        }
+    }
+}

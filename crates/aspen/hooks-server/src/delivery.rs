@@ -1,0 +1,159 @@
+//! The worker of one hook: it calls the hook's URL or plugin for each job of the type `hook:NAME`.
+//!
+//! Invariant: every attempt calls the target, so a dead letter that a user retries is really sent again.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use aspen_api::Key;
+use aspen_hooks::Target;
+use aspen_jobs::work::{Offer, Outcome};
+use aspen_jobs::{Policy, shortened};
+use aspen_part::Site;
+use aspen_plugin_api::Call;
+use aspen_plugin_api::requests::CallPlugin;
+use aspen_wasm_guest_sdk::Response;
+use aspen_worker::{Task, Worker, WorkerOptions};
+use net_types::lock;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::limits::{MAX_HOOK_CALL_TIME, MAX_HOOK_CALLS};
+use crate::rows::Stored;
+use crate::supervisor::Health;
+use crate::webhook::{Message, Secret};
+use crate::{Backoff, Hooks, Store};
+
+/// Why the jobs of a removed hook end.
+pub(crate) const REMOVED: &str = "its hook was removed";
+
+/// Time after which the next leader takes over the calls of a leader that has died.
+pub(crate) const LEASE: Duration = Duration::from_secs(5);
+/// Failures in a row after which the target counts as down, and the pause before each call from then on. A
+/// large backlog then costs the target and the cluster four attempts a second.
+const DOWN: (u32, Duration) = (32, Duration::from_secs(2));
+
+/// Takes jobs until the sender of `stop` is dropped, and then gives back the jobs that run.
+pub(crate) async fn run<S: Store>(
+    hooks: Arc<Hooks<S>>,
+    stored: Arc<Stored>,
+    health: Arc<Health>,
+    mut stop: oneshot::Receiver<()>,
+) {
+    // The age of a job ends its retries, and not their number.
+    let policy = Policy { retries: Some(u32::MAX), ..Policy::default() };
+    let options = WorkerOptions {
+        offers: vec![Offer { job_type: stored.hook.name.job_type(), policy }],
+        slots: MAX_HOOK_CALLS,
+        name: Some(format!("node-{}", hooks.site.member.id())),
+        lease: LEASE,
+    };
+    let (mut calls, mut backoff) = (JoinSet::new(), Backoff::default());
+    loop {
+        let worker = Worker::start(hooks.site.clone(), options.clone());
+        let worker = worker.expect("the options are constants within their limits");
+        let work = async {
+            loop {
+                match worker.next().await {
+                    Ok(Some(task)) => {
+                        calls.spawn(attempt(hooks.clone(), stored.clone(), health.clone(), task))
+                    }
+                    Ok(None) => break,
+                    Err(error) => break *lock(&health.last_error) = Some(error.message),
+                };
+                while calls.try_join_next().is_some() {}
+            }
+            backoff.wait().await;
+        };
+        let is_stopped = tokio::select! {
+            biased;
+            _ = &mut stop => true,
+            () = work => false,
+        };
+        worker.interrupt();
+        let _ = tokio::time::timeout(LEASE, worker.finished()).await;
+        if is_stopped {
+            return;
+        }
+    }
+}
+
+async fn attempt<S: Store>(
+    hooks: Arc<Hooks<S>>,
+    stored: Arc<Stored>,
+    health: Arc<Health>,
+    task: Task,
+) {
+    let Some(id) = stored.event_id(task.job()) else {
+        // An earlier hook had the name. Its events are not meant for this target.
+        return drop(task.finish(Outcome::Failed { error: REMOVED.to_owned(), is_final: true }));
+    };
+    let call = async {
+        if health.failures.load(Ordering::Relaxed) >= DOWN.0 {
+            tokio::time::sleep(DOWN.1).await;
+        }
+        let call = tokio::time::timeout(MAX_HOOK_CALL_TIME, call(&hooks, &stored, id, task.data()));
+        call.await.unwrap_or_else(|_| Err(format!("no answer within {MAX_HOOK_CALL_TIME:?}")))
+    };
+    let called = tokio::select! {
+        called = call => called.map_err(shortened),
+        // Dropping the task gives the job back.
+        _ = task.interrupted() => return,
+    };
+    *lock(&health.last_error) = called.clone().err();
+    let outcome = match called {
+        Ok(()) => {
+            health.failures.store(0, Ordering::Relaxed);
+            Outcome::Completed { result: Default::default() }
+        }
+        Err(error) => {
+            health.failures.fetch_add(1, Ordering::Relaxed);
+            // By log time, so that an outage of the cluster uses up no time for retries.
+            let age_ms = hooks.site.member.log_time_ms().saturating_sub(task.job().created_ms);
+            Outcome::Failed { error, is_final: Duration::from_millis(age_ms) >= hooks.retry_time }
+        }
+    };
+    drop(task.finish(outcome));
+}
+
+async fn call<S: Store>(
+    hooks: &Hooks<S>,
+    stored: &Stored,
+    id: &str,
+    body: &[u8],
+) -> Result<(), String> {
+    match &stored.hook.target {
+        Target::Webhook { url } => {
+            let secret = Secret::of(&hooks.site, stored).await.map_err(|error| error.message)?;
+            // The receiver compares it with its own clock.
+            let seconds =
+                SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            hooks.webhooks.post(url, &secret, &Message { id, seconds, body }).await
+        }
+        Target::Plugin { plugin, request } => call_plugin(&hooks.site, plugin, request, body).await,
+        Target::Job { .. } => Err("the hook has no URL and no plugin".to_owned()),
+    }
+}
+
+async fn call_plugin<S: Store>(
+    site: &Site<S>,
+    plugin: &str,
+    request: &str,
+    body: &[u8],
+) -> Result<(), String> {
+    let plugin = Key::new(plugin.to_owned()).map_err(|error| error.to_string())?;
+    let call = Call::Custom {
+        name: request.to_owned(),
+        payload: String::from_utf8_lossy(body).into_owned(),
+    };
+    let answer =
+        site.others.ask(&CallPlugin { plugin, call }).await.map_err(|error| error.message)?;
+    match serde_json::from_str(&answer.response) {
+        Ok(Response::Error { code, message }) => {
+            Err(format!("the plugin answered {}: {}", code.escape_debug(), message.escape_debug()))
+        }
+        Ok(_) => Ok(()),
+        Err(error) => Err(format!("the answer of the plugin is invalid: {error}")),
+    }
+}

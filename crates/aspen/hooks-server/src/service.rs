@@ -1,0 +1,309 @@
+//! The service: which request means what.
+
+use std::sync::Arc;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{
+    Compare, Relation, Transact, TransactionOperation, TransactionOutcome, WriteOperation,
+};
+use aspen_api::service::{Caller, Family, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, HOOK_JOBS, Revision, SecretText, family, runs_commands};
+use aspen_hooks::limits::MAX_HOOKS;
+use aspen_hooks::requests::{
+    AddHook, CreateHookUrl, Deliveries, Dispatch, GetHook, HookAdded, HookDetails, HookList,
+    HookStatus, ListHooks, NewHookUrl, Recipients, RemoveHook, Removed, RevokeHookUrl,
+    TriggerHooks, Triggered,
+};
+use aspen_hooks::{EventType, Hook, Source, Target};
+use aspen_jobs::JobStatus;
+use aspen_jobs::requests::{GetJobStats, JobStats};
+use aspen_plugin_api::requests::GetPluginStates;
+use data_encoding::HEXLOWER;
+use futures_util::future::{join_all, try_join_all};
+use net_types::lock;
+use serde_json::Value;
+
+use crate::event::{Event, Origin};
+use crate::feed::{damaged, unfinished};
+use crate::rows::{self, Cursor, Stored};
+use crate::webhook::Secret;
+use crate::{Answer, Hooks, Store, invalid, random, sources, unavailable, urls};
+
+/// Answers the requests about hooks.
+pub(crate) struct HookService<S> {
+    hooks: Arc<Hooks<S>>,
+    /// Held while hooks or URLs are counted and one is added, so that their limits hold.
+    adding: tokio::sync::Mutex<()>,
+}
+
+/// Checks what the types of a new hook leave open.
+fn check(hook: &Hook, script: &[u8]) -> Answer<()> {
+    let known = hook.source.events();
+    if let Some(event) = hook.events.iter().find(|event| !known.contains(event)) {
+        let (source, event) = (&hook.source, event.name());
+        let known = if known.is_empty() { "none".to_owned() } else { EventType::names(known) };
+        return Err(invalid(format!("the source {source} has no event {event}; it has {known}")));
+    }
+    if matches!(&hook.target, Target::Job { job_type, .. } if job_type.as_str().starts_with(HOOK_JOBS))
+    {
+        return Err(invalid(format!(
+            "types that start with {HOOK_JOBS} are reserved; choose another type"
+        )));
+    }
+    match (runs_commands(hook.job_type().as_str()), script.is_empty()) {
+        (true, true) => Err(invalid("a shell job needs a script; pass one with --file")),
+        (false, false) => Err(invalid("only jobs of the type shell or shell:POOL run a script")),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a hook may take the place of another one.
+fn check_replacement(old: &Hook, new: &AddHook) -> Answer<()> {
+    let is_job = |hook: &Hook| matches!(hook.target, Target::Job { .. });
+    let text = match new.should_replace {
+        false => format!("a different hook is called {}; replace it with --force", old.name),
+        // No worker would take its pending deliveries.
+        true if is_job(&new.hook) && !is_job(old) => {
+            format!(
+                "the hook {} calls a URL or a plugin; remove it before you give it a job",
+                old.name
+            )
+        }
+        true => return Ok(()),
+    };
+    Err(ApiError::new(ErrorCode::Conflict, text))
+}
+
+/// Whether a made-up event reaches a hook.
+fn is_reached(hook: &Hook, event: EventType, data: &Value) -> bool {
+    hook.wants(event)
+        && match (&hook.source, data["key"].as_str()) {
+            (Source::Keys(keys), Some(key)) => keys.matches(key),
+            _ => true,
+        }
+}
+
+impl<S: Store> HookService<S> {
+    pub(crate) fn new(hooks: Arc<Hooks<S>>) -> Self {
+        Self { hooks, adding: tokio::sync::Mutex::default() }
+    }
+
+    /// Checks that this node can reach a target, and normalises a URL.
+    async fn accept(&self, target: &mut Target) -> Answer<()> {
+        match target {
+            Target::Webhook { url } => *url = self.hooks.webhooks.accept(url).await?,
+            Target::Plugin { plugin, .. } => {
+                let states = self.hooks.site.others.ask(&GetPluginStates {}).await?;
+                if !states.plugins.iter().any(|known| known.name == *plugin) {
+                    let text = format!(
+                        "no plugin is called {plugin:?}, or it is disabled; install it first"
+                    );
+                    return Err(ApiError::new(ErrorCode::NotFound, text));
+                }
+            }
+            Target::Job { .. } => {}
+        }
+        Ok(())
+    }
+
+    async fn add(self: Arc<Self>, _: Caller, mut add: AddHook) -> Answer<HookAdded> {
+        check(&add.hook, &add.script)?;
+        self.accept(&mut add.hook.target).await?;
+        // The normal form of a URL may be longer.
+        add.check()?;
+        let (site, _adding) = (&self.hooks.site, self.adding.lock().await);
+        let stored = match rows::read::<Stored>(&site.store, rows::hook(&add.hook.name)).await? {
+            Some((old, _)) if (&old.hook, &old.script) == (&add.hook, &add.script) => old,
+            Some((old, revision)) => {
+                check_replacement(&old.hook, &add)?;
+                let is_new_source = old.hook.source != add.hook.source;
+                self.write(
+                    Stored { hook: add.hook, script: add.script, ..old },
+                    revision,
+                    is_new_source,
+                )
+                .await?
+            }
+            None => {
+                if rows::scan(&site.store, rows::hooks()).await?.0.len() >= MAX_HOOKS {
+                    let text = format!(
+                        "the cluster has {MAX_HOOKS} hooks; remove one with \"aspen-cli hook rm\""
+                    );
+                    return Err(ApiError::new(ErrorCode::TooLarge, text));
+                }
+                let (id, salt) = (u64::from_be_bytes(random()), random::<32>().to_vec().into());
+                let created_ms = site.member.wall_ms();
+                let stored = Stored { hook: add.hook, script: add.script, id, salt, created_ms };
+                self.write(stored, Revision(0), true).await?
+            }
+        };
+        Ok(HookAdded { secret: self.secret(&stored).await? })
+    }
+
+    /// Writes a hook over the row of a revision.
+    async fn write(
+        &self,
+        stored: Stored,
+        revision: Revision,
+        is_new_source: bool,
+    ) -> Answer<Stored> {
+        let (site, name) = (&self.hooks.site, &stored.hook.name);
+        let mut writes = vec![WriteOperation::set(rows::hook(name), stored.to_bytes())];
+        if is_new_source {
+            let cursor = Cursor::at(sources::end(site, &stored.hook.source).await?);
+            writes.push(WriteOperation::set(rows::cursor(name), cursor.to_bytes()));
+        }
+        let compares = vec![rows::written_at(rows::hook(name), revision)];
+        match site
+            .store
+            .transact(Transact { compares, ..Transact::always(writes) })
+            .await?
+            .is_success()
+        {
+            true => Ok(stored),
+            false => Err(unavailable("the hook has just changed; try again")),
+        }
+    }
+
+    async fn secret(&self, stored: &Stored) -> Answer<Option<SecretText>> {
+        match stored.hook.target {
+            Target::Webhook { .. } => Ok(Some(Secret::of(&self.hooks.site, stored).await?.text())),
+            Target::Job { .. } | Target::Plugin { .. } => Ok(None),
+        }
+    }
+
+    async fn remove(
+        self: Arc<Self>,
+        caller: Caller,
+        RemoveHook { name }: RemoveHook,
+    ) -> Answer<Removed> {
+        let exists = Compare {
+            relation: Relation::Greater,
+            ..rows::written_at(rows::hook(&name), Revision(0))
+        };
+        let steps = [
+            WriteOperation::Delete { key: rows::hook(&name) }.into(),
+            WriteOperation::Delete { key: rows::cursor(&name) }.into(),
+            TransactionOperation::DeleteRange {
+                range: rows::urls(&name),
+                should_return_previous: false,
+            },
+            WriteOperation::set(rows::removed(&name), "").into(),
+        ];
+        let remove = Transact { compares: vec![exists], ..Transact::always(steps) };
+        let result = self.hooks.site.store.transact_once(caller.request_id, remove).await?;
+        Ok(Removed { was_deleted: result.is_success() })
+    }
+
+    async fn status(&self, stored: Stored, stats: &JobStats) -> Answer<HookStatus> {
+        let Stored { hook, created_ms, .. } = stored;
+        let cursor = self.hooks.site.store.get(rows::cursor(&hook.name)).await?.item;
+        let cursor = cursor.and_then(|item| Cursor::from_newer(item.value).ok());
+        let health = lock(&self.hooks.health).get(&hook.name).cloned();
+        let problem = health.as_ref().and_then(|health| lock(&health.problem).clone());
+        let counts = stats.types.iter().find(|counts| counts.job_type == hook.name.job_type());
+        let deliveries = counts.map_or_else(Deliveries::default, |counts| Deliveries {
+            pending: unfinished(counts),
+            delivered: counts.of(JobStatus::Completed),
+            failed: counts.of(JobStatus::Failed),
+        });
+        Ok(HookStatus {
+            created_ms,
+            event_count: cursor.as_ref().map_or(0, |cursor| cursor.event_count),
+            gap_count: cursor.as_ref().map_or(0, |cursor| cursor.gap_count),
+            problem: if cursor.is_some() { problem } else { Some(damaged().message) },
+            last_gap: cursor.and_then(|cursor| cursor.last_gap),
+            deliveries: (!matches!(hook.target, Target::Job { .. })).then_some(deliveries),
+            last_error: health.and_then(|health| lock(&health.last_error).clone()),
+            hook,
+        })
+    }
+
+    async fn list(self: Arc<Self>, _: Caller, _: ListHooks) -> Answer<HookList> {
+        let all = rows::all(&self.hooks.site.store).await?;
+        if all.is_empty() {
+            return Ok(HookList { hooks: Vec::new() });
+        }
+        let stats = self.hooks.site.others.ask(&GetJobStats {}).await?;
+        let statuses: Vec<_> =
+            all.into_iter().take(MAX_HOOKS).map(|stored| self.status(stored, &stats)).collect();
+        Ok(HookList { hooks: try_join_all(statuses).await? })
+    }
+
+    async fn get(self: Arc<Self>, _: Caller, get: GetHook) -> Answer<HookDetails> {
+        let site = &self.hooks.site;
+        let (stored, _) = rows::find(&site.store, &get.name).await?;
+        let secret = if get.should_include_secret { self.secret(&stored).await? } else { None };
+        let (script, urls) = (stored.script.clone(), urls::list(site, &get.name).await?);
+        let status = self.status(stored, &site.others.ask(&GetJobStats {}).await?).await?;
+        Ok(HookDetails { status, script, urls, secret })
+    }
+
+    async fn trigger(self: Arc<Self>, caller: Caller, trigger: TriggerHooks) -> Answer<Triggered> {
+        let site = &self.hooks.site;
+        let data = serde_json::from_str(&trigger.data);
+        let data: Value =
+            data.map_err(|error| invalid(format!("the data is not JSON: {error}")))?;
+        let (kind, recipients) = match trigger.recipients {
+            Recipients::Named { name } => {
+                (EventType::Triggered, vec![rows::find(&site.store, &name).await?.0])
+            }
+            Recipients::Watching { event } => {
+                let all = rows::all(&site.store).await?.into_iter().take(MAX_HOOKS);
+                (event, all.filter(|stored| is_reached(&stored.hook, event, &data)).collect())
+            }
+        };
+        // A repeated request has the same position, so it starts no second job.
+        let unique =
+            caller.request_id.map_or_else(|| random::<16>().to_vec(), |id| id.to_bytes().to_vec());
+        let position = format!("t{}", HEXLOWER.encode(&blake3::hash(&unique).as_bytes()[..16]));
+        let (origin, time_ms) = (Origin::Trigger, site.member.wall_ms());
+        let event = Event { kind, origin, position, subject: None, time_ms, data };
+        let submits: Vec<_> = recipients
+            .iter()
+            .map(|stored| aspen_worker::submit(site, stored.job(event.clone())))
+            .collect();
+        let mut dispatches = Vec::new();
+        for (stored, submitted) in recipients.iter().zip(join_all(submits).await) {
+            let (job, error) = match submitted {
+                Ok(admitted) => (Some(admitted.id), None),
+                Err(error) if error.code == ErrorCode::RateLimited => (None, Some(error.message)),
+                // The client repeats the request.
+                Err(error) => return Err(error),
+            };
+            dispatches.push(Dispatch { name: stored.hook.name.clone(), job, error });
+        }
+        Ok(Triggered { dispatches })
+    }
+
+    async fn create_url(self: Arc<Self>, _: Caller, create: CreateHookUrl) -> Answer<NewHookUrl> {
+        let _adding = self.adding.lock().await;
+        urls::create(&self.hooks.site, create).await
+    }
+
+    async fn revoke_url(self: Arc<Self>, caller: Caller, revoke: RevokeHookUrl) -> Answer<Removed> {
+        let delete =
+            Transact::always([WriteOperation::Delete { key: rows::url(&revoke.name, &revoke.id) }]);
+        let result = self.hooks.site.store.transact_once(caller.request_id, delete).await?;
+        let was_deleted =
+            matches!(result.outcomes[..], [TransactionOutcome::Deleted { was_deleted: true, .. }]);
+        Ok(Removed { was_deleted })
+    }
+}
+
+impl<S: Store> Service for HookService<S> {
+    fn family(&self) -> Family {
+        Family { number: family::HOOK, name: "hooks", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self, Self::add)
+            .on(&self, Self::remove)
+            .on(&self, Self::list)
+            .on(&self, Self::get)
+            .on(&self, Self::trigger)
+            .on(&self, Self::create_url)
+            .on(&self, Self::revoke_url)
+    }
+}

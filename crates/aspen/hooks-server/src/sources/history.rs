@@ -1,0 +1,191 @@
+//! Events from the history of the store: changes of keys, and jobs that finish.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use aspen_api::kv::{Change, ChangeKind, ChangesResult, ReadChanges};
+use aspen_api::limits::MAX_WATCH_WAIT;
+use aspen_api::{ErrorCode, HOOK_JOBS, Key, KeyRange, KeyValueStore, Over, Prefix, Revision};
+use aspen_blobs::large::Reference;
+use aspen_hooks::{EventType, Pattern};
+use aspen_jobs::{JobStatus, Tag, finished_job, finished_jobs};
+use serde_json::{Value, json};
+
+use crate::event::{Event, LAST_LINK, Origin, add_value, text_or_base64};
+use crate::feed::{Feed, damaged};
+use crate::rows::Place;
+use crate::{Answer, Store, invalid};
+
+/// Changes that are read at once.
+const PAGE: u32 = 256;
+/// Time between two steps past the changes of other keys.
+const CATCH_UP: Duration = Duration::from_millis(250);
+/// Revisions without an event after which the cursor is stored, so that it stays within the history that is
+/// kept. It exceeds the number of hooks, so that their saves cannot cause each other without end.
+const IDLE_REVISIONS: u64 = 1_000;
+
+const _: () = assert!(IDLE_REVISIONS > 2 * aspen_hooks::limits::MAX_HOOKS as u64);
+
+/// The type, the subject and the data of an event.
+type Found = (EventType, Vec<u8>, Value);
+
+pub(super) async fn follow_keys<S: Store>(feed: Feed<S>, keys: &Pattern) -> Answer<Infallible> {
+    let start = keys.start().to_owned();
+    let range = match keys.is_prefix() {
+        true => Prefix::new(start).map(KeyRange::from),
+        false => Key::new(start).map(|key| KeyRange::from(&key)),
+    };
+    follow(feed, range.map_err(|error| invalid(error.to_string()))?, of_key).await
+}
+
+pub(super) async fn follow_jobs<S: Store>(feed: Feed<S>, types: &Pattern) -> Answer<Infallible> {
+    follow(feed, finished_jobs(), |change| of_job(change, types)).await
+}
+
+fn of_key(change: &Change) -> Option<Found> {
+    if Over::Key(&change.key).reserved_prefix().is_some() {
+        return None;
+    }
+    let kind = match change.kind {
+        ChangeKind::Set => EventType::WriteCommitted,
+        ChangeKind::Deleted | ChangeKind::Revoked => EventType::DeleteCommitted,
+        ChangeKind::Expired => EventType::TtlExpired,
+    };
+    let key = change.key.as_bytes();
+    let mut data = json!({ "key": text_or_base64(key), "revision": change.revision.0 });
+    if let Some(item) = &change.item {
+        data["is_create"] = (item.version == 1).into();
+        match Reference::of(&item.value) {
+            Some(large) => data["size_bytes"] = large.bytes.into(),
+            None => add_value(&mut data, &item.value),
+        }
+    }
+    Some((kind, key.to_vec(), data))
+}
+
+fn of_job(change: &Change, types: &Pattern) -> Option<Found> {
+    let job = finished_job(change)?;
+    let job_type = job.id.job_type.as_str();
+    let tags: Vec<&str> = job.options.tags.iter().map(Tag::as_str).collect();
+    // The deliveries of hooks count only if the pattern asks for them.
+    let is_hidden = job_type.starts_with(HOOK_JOBS) && !types.start().starts_with(HOOK_JOBS);
+    if !types.matches(job_type) || is_hidden || tags.contains(&LAST_LINK) {
+        return None;
+    }
+    let kind = match job.status {
+        JobStatus::Completed => EventType::JobCompleted,
+        JobStatus::Failed => EventType::JobFailed,
+        JobStatus::Cancelled => EventType::JobCancelled,
+        _ => return None,
+    };
+    let id = job.id.to_string();
+    let data = json!({
+        "job_id": id, "job_type": job_type, "attempts": job.attempts, "error": job.error, "tags": tags,
+    });
+    Some((kind, id.into_bytes(), data))
+}
+
+async fn follow<S: Store>(
+    mut feed: Feed<S>,
+    range: KeyRange,
+    find: impl Fn(&Change) -> Option<Found>,
+) -> Answer<Infallible> {
+    let Place::History { revision } = feed.cursor.place else { return Err(damaged()) };
+    let mut reached = revision.unwrap_or(feed.revision);
+    let (mut saved, mut may_wait) = (reached, false);
+    loop {
+        let before = (feed.cursor.event_count, feed.cursor.gap_count);
+        let from = Revision(reached.0 + 1);
+        match next_page(&feed.site.store, &range, from, may_wait).await {
+            Ok(page) => {
+                feed.submit(events(&page.changes, &find)).await?;
+                reached = reached.max(page.up_to);
+            }
+            Err(error) if error.code == ErrorCode::Compacted => {
+                reached = Revision(oldest(&feed.site.store, from).await?.0 - 1);
+                feed.note_gap(&gap(from, reached));
+            }
+            Err(error) => return Err(error),
+        }
+        let has_news = before != (feed.cursor.event_count, feed.cursor.gap_count);
+        if has_news || reached.0 >= saved.0 + IDLE_REVISIONS {
+            feed.save(Place::History { revision: Some(reached) }).await?;
+            saved = reached;
+        }
+        feed.health.set_problem(None);
+        may_wait = true;
+    }
+}
+
+/// Why the changes of some revisions cannot be read.
+fn gap(from: Revision, to: Revision) -> String {
+    match Revision(to.0 + 1).is_restored_since(from) {
+        true => "the cluster was restored; any events that the hook had not read at the time of the backup are lost"
+            .to_owned(),
+        false => format!(
+            "the revisions {from} to {to} were compacted before the hook had read them; any events in them are \
+             lost. Keep more history with --history-revisions"
+        ),
+    }
+}
+
+/// The events of whole revisions.
+fn events(changes: &[Change], find: &impl Fn(&Change) -> Option<Found>) -> Vec<Event> {
+    let revisions = changes.chunk_by(|one, next| one.revision == next.revision);
+    let event = |(index, change): (usize, &Change)| {
+        let (kind, subject, data) = find(change)?;
+        let (position, time_ms) = (format!("{}-{index}", change.revision), change.committed_at_ms);
+        Some(Event {
+            kind,
+            origin: Origin::Cluster,
+            position,
+            subject: Some(subject),
+            time_ms,
+            data,
+        })
+    };
+    revisions.flat_map(|changes| changes.iter().enumerate()).filter_map(event).collect()
+}
+
+/// The next changes of a range. While only other keys change, it returns empty pages: a reader that just waited
+/// would fall behind the compaction of a busy store, and could not tell whether it has missed something.
+async fn next_page(
+    store: &impl KeyValueStore,
+    range: &KeyRange,
+    from: Revision,
+    may_wait: bool,
+) -> Answer<ChangesResult> {
+    let read = ReadChanges { limit: Some(PAGE), ..ReadChanges::since(range.clone(), from) };
+    if may_wait {
+        let wait_ms = MAX_WATCH_WAIT.as_millis() as u64;
+        let others = async {
+            let any =
+                ReadChanges { limit: Some(1), wait_ms, ..ReadChanges::since(KeyRange::ALL, from) };
+            // The next read reports an error.
+            let _ = store.changes(any).await;
+            tokio::time::sleep(CATCH_UP).await;
+        };
+        tokio::select! {
+            page = store.changes(ReadChanges { wait_ms, ..read.clone() }) => return page,
+            () = others => {}
+        }
+    }
+    store.changes(read).await
+}
+
+/// The oldest revision that is kept, by binary search above a compacted one.
+async fn oldest(store: &impl KeyValueStore, mut compacted: Revision) -> Answer<Revision> {
+    let read = |from| {
+        store.changes(ReadChanges { limit: Some(1), ..ReadChanges::since(KeyRange::ALL, from) })
+    };
+    let mut kept = Revision(read(Revision(u64::MAX)).await?.revision.max(compacted).0 + 1);
+    while kept.0 - compacted.0 > 1 {
+        let middle = Revision(compacted.0.midpoint(kept.0));
+        match read(middle).await {
+            Ok(_) => kept = middle,
+            Err(error) if error.code == ErrorCode::Compacted => compacted = middle,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(kept)
+}

@@ -1,0 +1,71 @@
+//! Events that are appended to a log. The cursor has the log's id, since a new log may get the name.
+
+use std::convert::Infallible;
+
+use aspen_api::ApiError;
+use aspen_hooks::EventType;
+use aspen_part::Site;
+use net_redex::{Logs, LogsError, Position};
+use serde_json::json;
+
+use crate::event::{Event, Origin, add_value};
+use crate::feed::{Feed, damaged};
+use crate::rows::Place;
+use crate::{Answer, Store, invalid, unavailable};
+
+fn logs<S>(site: &Site<S>) -> Logs {
+    Logs::through(&site.mesh, site.mesh.node_id())
+}
+
+fn failed(error: LogsError) -> ApiError {
+    match error {
+        LogsError::Name(_) => invalid(error.to_string()),
+        LogsError::NotFound { name } => {
+            unavailable(format!("no log is called {name}; the hook continues once it is created"))
+        }
+        _ => unavailable(format!("cannot read the log: {error}")),
+    }
+}
+
+pub(super) async fn end<S: Store>(site: &Site<S>, name: &str) -> Answer<Place> {
+    match logs(site).open(name).await {
+        Ok(log) => {
+            Ok(Place::Log { id: log.id().to_owned(), next: log.end().await.map_err(failed)? })
+        }
+        Err(LogsError::NotFound { .. }) => Ok(Place::Log { id: String::new(), next: 0 }),
+        Err(error) => Err(failed(error)),
+    }
+}
+
+pub(super) async fn follow<S: Store>(mut feed: Feed<S>, name: &str) -> Answer<Infallible> {
+    let log = logs(&feed.site).open(name).await.map_err(failed)?;
+    let Place::Log { id, next } = &feed.cursor.place else { return Err(damaged()) };
+    let (id, mut next) = (log.id().to_owned(), if id == log.id() { *next } else { 0 });
+    let mut tail = log.tail(Position::Event(next));
+    feed.health.set_problem(None);
+    while let Some(entries) = tail.next_batch().await {
+        let mut events = Vec::new();
+        for entry in entries.map_err(failed)? {
+            if entry.seq > next {
+                let last = entry.seq - 1;
+                feed.note_gap(&format!(
+                    "the log dropped its events {next} to {last} before the hook had read them"
+                ));
+            }
+            next = entry.seq + 1;
+            let mut data = json!({ "log": name, "seq": entry.seq });
+            add_value(&mut data, &entry.data);
+            events.push(Event {
+                kind: EventType::LogAppended,
+                origin: Origin::Cluster,
+                position: format!("{id}-{}", entry.seq),
+                subject: Some(name.as_bytes().to_vec()),
+                time_ms: entry.time.0,
+                data,
+            });
+        }
+        feed.submit(events).await?;
+        feed.save(Place::Log { id: id.clone(), next }).await?;
+    }
+    Err(unavailable("the log has stopped sending events"))
+}

@@ -1,0 +1,158 @@
+//! Keeps the leader's tasks in line with the hooks in the store.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex};
+
+use aspen_api::kv::{KeyValue, ReadChanges, Transact, WriteOperation};
+use aspen_api::limits::MAX_WATCH_WAIT;
+use aspen_api::{ErrorCode, Key, Request, Revision};
+use aspen_hooks::{HookName, Target};
+use aspen_jobs::requests::{CancelJob, ListJobs};
+use aspen_jobs::{JobStatus, shortened};
+use aspen_part::Site;
+use futures_util::future::try_join_all;
+use net_types::lock;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::rows::{self, Stored};
+use crate::{Answer, Backoff, Hooks, Store, delivery, sources};
+
+/// What the leader knows of a hook that it runs.
+pub(crate) struct Health {
+    name: HookName,
+    /// Why the hook reads no events.
+    pub(crate) problem: Mutex<Option<String>>,
+    /// Why the last call of its URL or plugin failed.
+    pub(crate) last_error: Mutex<Option<String>>,
+    /// Calls that have failed since the last success.
+    pub(crate) failures: AtomicU32,
+}
+
+impl Health {
+    pub(crate) fn new(name: HookName) -> Self {
+        let (problem, last_error, failures) = Default::default();
+        Self { name, problem, last_error, failures }
+    }
+
+    /// Sets the problem, and logs it if the hook had none.
+    pub(crate) fn set_problem(&self, problem: Option<String>) {
+        let mut known = lock(&self.problem);
+        if let (None, Some(problem)) = (&*known, &problem) {
+            tracing::warn!(hook = %self.name, "a hook waits: {problem}");
+        }
+        *known = problem.map(shortened);
+    }
+}
+
+/// The tasks of one row. Dropping it ends them.
+struct Running {
+    /// The revision that wrote the row.
+    revision: Revision,
+    _tasks: JoinSet<()>,
+    /// The worker is not aborted, so that it can give its jobs back.
+    _stop_worker: oneshot::Sender<()>,
+}
+
+/// Runs all hooks until it is dropped.
+pub(crate) async fn run<S: Store>(hooks: &Arc<Hooks<S>>) {
+    let (mut running, mut backoff) = (BTreeMap::new(), Backoff::default());
+    loop {
+        let Err(error) = follow(hooks, &mut running, &mut backoff).await;
+        tracing::debug!(%error, "hooks are read again from the store");
+        backoff.wait().await;
+    }
+}
+
+async fn follow<S: Store>(
+    hooks: &Arc<Hooks<S>>,
+    running: &mut BTreeMap<Key, Running>,
+    backoff: &mut Backoff,
+) -> Answer<Infallible> {
+    let store = &hooks.site.store;
+    loop {
+        let (found, revision) = rows::scan(store, rows::watched()).await?;
+        *backoff = Backoff::default();
+        running.retain(|key, tasks| {
+            found.iter().any(|row| row.key == *key && row.item.mod_revision == tasks.revision)
+        });
+        lock(&hooks.health).retain(|name, _| running.contains_key(&rows::hook(name)));
+        for row in found {
+            running.entry(row.key.clone()).or_insert_with(|| start(hooks, &row));
+        }
+        let since = ReadChanges::since(rows::watched(), Revision(revision.0 + 1));
+        let mut read = ReadChanges { wait_ms: MAX_WATCH_WAIT.as_millis() as u64, ..since };
+        loop {
+            let page = store.changes(read.clone()).await?;
+            match read.next(&page) {
+                Some(next) if page.changes.is_empty() => read = next,
+                _ => break,
+            }
+        }
+    }
+}
+
+fn start<S: Store>(hooks: &Arc<Hooks<S>>, row: &KeyValue) -> Running {
+    let (mut tasks, (stop_worker, stop)) = (JoinSet::new(), oneshot::channel());
+    let (site, revision) = (hooks.site.clone(), row.item.mod_revision);
+    if let Some(name) = rows::removed_name(&row.key) {
+        tasks.spawn(async move {
+            let mut backoff = Backoff::default();
+            while let Err(error) = clean_up(&site, &name, revision).await {
+                tracing::info!(hook = %name, %error, "cannot cancel the deliveries of a removed hook; retrying");
+                backoff.wait().await;
+            }
+        });
+    } else if let Some(stored) = rows::decoded(row).map(Arc::new) {
+        let health = Arc::new(Health::new(stored.hook.name.clone()));
+        lock(&hooks.health).insert(stored.hook.name.clone(), health.clone());
+        if !matches!(stored.hook.target, Target::Job { .. }) {
+            tokio::spawn(delivery::run(hooks.clone(), stored.clone(), health.clone(), stop));
+        }
+        tasks.spawn(sources::run(site, stored, health));
+    }
+    Running { revision, _tasks: tasks, _stop_worker: stop_worker }
+}
+
+/// Cancels the pending deliveries of a removed hook, and then deletes the row that asks for that.
+async fn clean_up<S: Store>(site: &Site<S>, name: &HookName, revision: Revision) -> Answer<()> {
+    cancel_deliveries(site, name).await?;
+    // The hook's tasks may have submitted or taken a job while they stopped.
+    tokio::time::sleep(delivery::LEASE).await;
+    cancel_deliveries(site, name).await?;
+    let key = rows::removed(name);
+    let compares = vec![rows::written_at(key.clone(), revision)];
+    let delete = Transact { compares, ..Transact::always([WriteOperation::Delete { key }]) };
+    site.store.transact(delete).await.map(drop)
+}
+
+async fn cancel_deliveries<S: Store>(site: &Site<S>, name: &HookName) -> Answer<()> {
+    // Without a worker, jobs change their status in this order, so none is missed.
+    for status in [JobStatus::Running, JobStatus::Retrying, JobStatus::Pending] {
+        let (status, job_type) = (Some(status), Some(name.job_type()));
+        let mut next = Some(ListJobs { status, job_type, ..ListJobs::default() });
+        while let Some(list) = next {
+            let page = site.others.ask(&list).await?;
+            next = list.next(&page);
+            // A new hook may have the name. It is read after the jobs, so it is known if it has started any.
+            let heir = rows::read::<Stored>(&site.store, rows::hook(name)).await?;
+            let is_old =
+                |job: &_| heir.as_ref().is_none_or(|(heir, _)| heir.event_id(job).is_none());
+            let cancels = page.jobs.into_iter().filter(is_old).map(async |job| {
+                let cancel = CancelJob { id: job.id, reason: Some(delivery::REMOVED.to_owned()) };
+                match site.others.ask(&cancel).await {
+                    Err(error)
+                        if !matches!(error.code, ErrorCode::Conflict | ErrorCode::NotFound) =>
+                    {
+                        Err(error)
+                    }
+                    _ => Ok(()),
+                }
+            });
+            try_join_all(cancels.collect::<Vec<_>>()).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,185 @@
+//! URLs that trigger a hook: `POST /hooks/NAME/SECRET` at the HTTP port of every node.
+//!
+//! Invariants: the store has only a hash of the secret; a revoked or expired URL fails on every node at once; a
+//! caller without a valid URL causes no write, and uses up no hook's rate.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use aspen_api::kv::{Item, Lifetime, Transact, WriteOperation};
+use aspen_api::{ApiError, ErrorCode, SecretText};
+use aspen_door::{Access, Refusal, Web};
+use aspen_hooks::limits::{MAX_HOOK_DATA_BYTES, MAX_HOOK_URL_LIFETIME, MAX_HOOK_URLS};
+use aspen_hooks::requests::{CreateHookUrl, HookUrl, NewHookUrl};
+use aspen_hooks::{EventType, HookName};
+use aspen_jobs::requests::GetJobStats;
+use aspen_part::Site;
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Path};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use net_types::lock;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::event::{Event, Origin, text_or_base64};
+use crate::feed::backlog;
+use crate::limits::{MAX_CROWDED_HOOK_BACKLOG, MAX_HOOK_URL_BURST};
+use crate::{Answer, Store, invalid, random, rows, unavailable};
+
+const PATH: &str = "/hooks";
+/// Time between two requests after a burst.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The hash of a URL's secret, and the URL's id: the start of the hash.
+fn digest(secret: &str) -> (blake3::Hash, String) {
+    let hash = blake3::Hash::from(blake3::derive_key("aspen hook url v1", secret.as_bytes()));
+    (hash, hash.to_hex()[..16].to_owned())
+}
+
+/// The URLs of a hook.
+pub(crate) async fn list<S: Store>(site: &Site<S>, name: &HookName) -> Answer<Vec<HookUrl>> {
+    let (found, _) = rows::scan(&site.store, rows::urls(name)).await?;
+    let urls = found.iter().filter_map(|row| {
+        let id = row.key.as_text()?.rsplit('/').next()?.to_owned();
+        Some(HookUrl { id, expires_ms: row.item.expires_at_ms? })
+    });
+    Ok(urls.take(MAX_HOOK_URLS).collect())
+}
+
+pub(crate) async fn create<S: Store>(site: &Site<S>, create: CreateHookUrl) -> Answer<NewHookUrl> {
+    let CreateHookUrl { name, ttl_ms } = create;
+    if ttl_ms == 0 || Duration::from_millis(ttl_ms) > MAX_HOOK_URL_LIFETIME {
+        return Err(invalid("the lifetime of a URL must be more than zero and at most five years"));
+    }
+    let (_, revision) = rows::find(&site.store, &name).await?;
+    if list(site, &name).await?.len() >= MAX_HOOK_URLS {
+        let text = format!(
+            "the hook has {MAX_HOOK_URLS} URLs; revoke one with \"aspen-cli hook revoke-url\""
+        );
+        return Err(ApiError::new(ErrorCode::TooLarge, text));
+    }
+    let secret = HEXLOWER.encode(&random::<24>());
+    let (hash, id) = digest(&secret);
+    let (key, value) = (rows::url(&name, &id), Bytes::copy_from_slice(hash.as_bytes()));
+    let write = WriteOperation::Set { key, value, lifetime: Lifetime::Ttl { ttl_ms } };
+    let compares = vec![rows::written_at(rows::hook(&name), revision)];
+    let expires_ms = site.member.log_time_ms().saturating_add(ttl_ms);
+    if !site.store.transact(Transact { compares, ..Transact::always([write]) }).await?.is_success()
+    {
+        return Err(unavailable("the hook has just changed; try again"));
+    }
+    let path = SecretText::new(format!("{PATH}/{name}/{secret}"));
+    Ok(NewHookUrl { url: HookUrl { id, expires_ms }, path })
+}
+
+/// A token bucket for each hook, and one for URLs that this node does not know. A bucket is the time at which
+/// it is full again, so full buckets take no memory.
+#[derive(Default)]
+struct Rates(BTreeMap<Option<HookName>, Instant>);
+
+impl Rates {
+    fn take(&mut self, hook: Option<HookName>, now: Instant) -> bool {
+        self.0.retain(|_, full| *full > now);
+        let full = self.0.entry(hook).or_insert(now);
+        let has_token = *full + INTERVAL <= now + MAX_HOOK_URL_BURST * INTERVAL;
+        if has_token {
+            *full += INTERVAL;
+        }
+        has_token
+    }
+}
+
+struct Page<S> {
+    site: Site<S>,
+    rates: Mutex<Rates>,
+}
+
+/// The page with the URLs of all hooks.
+pub(crate) fn page<S: Store>(site: Site<S>) -> Web {
+    let page = Arc::new(Page { site, rates: Mutex::default() });
+    let handler = move |Path((name, secret)): Path<(String, String)>, body: Bytes| async move {
+        page.trigger(&name, &secret, &body).await.map_err(|error| match error.code {
+            ErrorCode::NotFound | ErrorCode::RateLimited => Refusal(error),
+            // Other errors name members and their addresses.
+            _ => Refusal(unavailable("the cluster cannot store the event; try again")),
+        })
+    };
+    let routes = Router::new().route("/{name}/{secret}", post(handler));
+    Web::new(PATH, routes.layer(DefaultBodyLimit::max(MAX_HOOK_DATA_BYTES)))
+        .open_to(Access::Everyone)
+}
+
+fn unknown() -> ApiError {
+    ApiError::new(ErrorCode::NotFound, "this URL does not exist, has expired or was revoked")
+}
+
+fn too_many(text: &str) -> ApiError {
+    ApiError::new(ErrorCode::RateLimited, format!("{text}; try again later"))
+}
+
+impl<S: Store> Page<S> {
+    /// Checks a URL, and the rate of its hook.
+    async fn admit(&self, name: &HookName, secret: &str) -> Answer<()> {
+        let (hash, id) = digest(secret);
+        // Hashes compare in constant time.
+        let is_valid = |item: Option<Item>| item.is_some_and(|item| hash == item.value[..]);
+        let (store, key) = (&self.site.store, rows::url(name, &id));
+        // Strangers cost only a local read once their bucket is empty. Until then the leader is asked, because
+        // this node may not have applied a new URL yet.
+        let is_known = is_valid(store.get_local(key.clone()).await?.item);
+        if !lock(&self.rates).take(is_known.then(|| name.clone()), Instant::now()) {
+            return Err(if is_known { too_many("too many requests") } else { unknown() });
+        }
+        if is_valid(store.get(key).await?.item) { Ok(()) } else { Err(unknown()) }
+    }
+
+    async fn trigger(&self, name: &str, secret: &str, body: &[u8]) -> Answer<Response> {
+        let (site, name) = (&self.site, name.parse().map_err(|_| unknown())?);
+        self.admit(&name, secret).await?;
+        let (stored, _) = rows::find(&site.store, &name).await?;
+        let stats = site.others.ask(&GetJobStats {}).await?;
+        if backlog(&stats, &stored.hook.job_type()) >= MAX_CROWDED_HOOK_BACKLOG {
+            return Err(too_many("the hook has too many unfinished jobs"));
+        }
+        let data = match body.is_empty() {
+            true => json!({}),
+            false => serde_json::from_slice(body)
+                .unwrap_or_else(|_| json!({ "body": text_or_base64(body) })),
+        };
+        let job = stored.job(Event {
+            kind: EventType::Triggered,
+            origin: Origin::Url,
+            position: format!("u{}", HEXLOWER.encode(&random::<16>())),
+            subject: None,
+            time_ms: site.member.wall_ms(),
+            data,
+        });
+        let answer = format!("{}\n", json!({ "id": job.idempotency_key }));
+        aspen_worker::submit(site, job).await?;
+        Ok((StatusCode::ACCEPTED, [(header::CONTENT_TYPE, "application/json")], answer)
+            .into_response())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hook_gets_a_burst_and_then_one_request_each_second_whatever_strangers_do() {
+        let (mut rates, start) = (Rates::default(), Instant::now());
+        let mut admitted = |hook: &str, seconds| {
+            let now = start + Duration::from_secs(seconds);
+            (0..100).filter(|_| rates.take(hook.parse().ok(), now)).count()
+        };
+        assert_eq!([admitted("", 0), admitted("a", 0), admitted("b", 0)], [60; 3]);
+        assert_eq!([admitted("a", 0), admitted("a", 1), admitted("a", 4)], [0, 1, 3]);
+        assert_eq!(admitted("a", 1_000), 60);
+        assert_eq!(rates.0.len(), 1);
+    }
+}

@@ -1,0 +1,235 @@
+//! Signed POST requests, after the Standard Webhooks specification 1.0.
+//!
+//! A call is one HTTP/1.1 request on a connection of its own, of whose response only the status is read.
+//!
+//! Invariants: each call resolves the host once, checks all its addresses, and connects only to these; no
+//! redirect is followed and no proxy is used; an error has nothing of the response but its status, and not the
+//! URL's path.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode, SecretText};
+use aspen_part::Site;
+use data_encoding::BASE64;
+use ring::hmac;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::OnceCell;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use url::{Position, Url};
+use zeroize::Zeroizing;
+
+use crate::addresses::{self, Allowed};
+use crate::limits::{MAX_WEBHOOK_ADDRESSES, MAX_WEBHOOK_RESPONSE_BYTES};
+use crate::rows::Stored;
+use crate::{Answer, Store, invalid};
+
+/// Time to connect to one address of a host before the next one is tried.
+const CONNECT_TIME: Duration = Duration::from_secs(5);
+/// Time for which a new hook waits for the addresses of its host.
+const CHECK_TIME: Duration = Duration::from_secs(2);
+/// Headers of a response.
+const HEADERS: usize = 128;
+
+/// The key that signs the requests of one hook.
+pub(crate) struct Secret(Zeroizing<Vec<u8>>);
+
+/// What is signed.
+pub(crate) struct Message<'m> {
+    pub(crate) id: &'m str,
+    /// The time of the attempt, in Unix seconds.
+    pub(crate) seconds: u64,
+    pub(crate) body: &'m [u8],
+}
+
+impl Secret {
+    /// Derives it from the hook's salt, which only administrators read, and the cluster's first mesh secret,
+    /// which stays the same when the secret is rotated. So neither a backup nor a ticket alone reveals it.
+    pub(crate) async fn of<S: Store>(site: &Site<S>, stored: &Stored) -> Answer<Self> {
+        aspen_mesh_secret::ensure_followed(site).await?;
+        Ok(Self(site.mesh.derive_key(b"aspen-webhook-v1", &stored.salt).to_vec().into()))
+    }
+
+    /// The form that the libraries of receivers take.
+    pub(crate) fn text(&self) -> SecretText {
+        SecretText::new(format!("whsec_{}", BASE64.encode(&self.0)))
+    }
+
+    fn sign(&self, Message { id, seconds, body }: &Message<'_>) -> String {
+        let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.0));
+        mac.update(format!("{id}.{seconds}.").as_bytes());
+        mac.update(body);
+        format!("v1,{}", BASE64.encode(mac.sign().as_ref()))
+    }
+}
+
+/// Sends the webhooks of a node.
+pub(crate) struct Webhooks {
+    allowed: Vec<Allowed>,
+    /// The first `https` call reads the system's certificates.
+    tls: OnceCell<TlsConnector>,
+}
+
+/// Reads a URL, and returns it with its host. The parser turns hosts such as `0x7f.1` into plain addresses.
+fn parse(text: &str) -> Result<(Url, String), String> {
+    let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
+    let host = url.host_str().filter(|_| matches!(url.scheme(), "http" | "https"));
+    let host = host.ok_or("invalid URL: it must begin with https:// or http://")?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(
+            "invalid URL: remove the user and the password; the signature identifies the sender"
+                .into(),
+        );
+    }
+    let host = host.trim_matches(['[', ']']).to_owned();
+    Ok((url, host))
+}
+
+async fn resolve(url: &Url, host: &str) -> Result<Vec<SocketAddr>, String> {
+    let found = lookup_host((host, url.port_or_known_default().unwrap_or_default())).await;
+    Ok(found.map_err(|error| format!("cannot resolve {host}: {error}"))?.collect())
+}
+
+impl Webhooks {
+    pub(crate) fn new(allowed: Vec<Allowed>) -> Self {
+        Self { allowed, tls: OnceCell::new() }
+    }
+
+    fn check(&self, host: &str, found: &[SocketAddr]) -> Result<(), String> {
+        found.iter().try_for_each(|address| addresses::check(&self.allowed, host, address.ip()))
+    }
+
+    /// Checks the URL of a new hook, and returns its normal form. A host that does not resolve yet passes.
+    pub(crate) async fn accept(&self, text: &str) -> Answer<String> {
+        let (url, host) = parse(text).map_err(invalid)?;
+        if let Ok(Ok(found)) = tokio::time::timeout(CHECK_TIME, resolve(&url, &host)).await {
+            self.check(&host, &found).map_err(|text| ApiError::new(ErrorCode::Forbidden, text))?;
+        }
+        Ok(url.into())
+    }
+
+    /// Sends a message. It has arrived if the status is 2xx.
+    pub(crate) async fn post(
+        &self,
+        url: &str,
+        secret: &Secret,
+        message: &Message<'_>,
+    ) -> Result<(), String> {
+        let (url, host) = parse(url)?;
+        let found = resolve(&url, &host).await?;
+        self.check(&host, &found)?;
+        let request = request(&url, secret, message);
+        let stream =
+            connect(&found).await.map_err(|error| format!("cannot connect to {host}: {error}"))?;
+        let status = match url.scheme() {
+            "http" => exchange(stream, &request).await,
+            _ => {
+                let name = ServerName::try_from(host.clone()).map_err(|error| error.to_string())?;
+                let stream =
+                    self.tls.get_or_try_init(system_tls).await?.connect(name, stream).await;
+                exchange(
+                    stream.map_err(|error| format!("TLS with {host} failed: {error}"))?,
+                    &request,
+                )
+                .await
+            }
+        };
+        match status.map_err(|error| format!("the request to {host} failed: {error}"))? {
+            200..300 => Ok(()),
+            status @ 300..400 => Err(format!(
+                "{host} answered with status {status}; webhooks follow no redirects, so use the new URL"
+            )),
+            status => Err(format!("{host} answered with status {status}")),
+        }
+    }
+}
+
+async fn system_tls() -> Result<TlsConnector, String> {
+    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    tls(found.map_err(|error| error.to_string())?.certs)
+}
+
+fn tls(trusted: Vec<CertificateDer<'static>>) -> Result<TlsConnector, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted);
+    if roots.is_empty() {
+        return Err(
+            "the node has no root certificates; install ca-certificates, or set SSL_CERT_FILE"
+                .into(),
+        );
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
+    let builder =
+        builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
+}
+
+async fn connect(found: &[SocketAddr]) -> io::Result<TcpStream> {
+    let mut last = io::Error::other("it has no address");
+    for address in found.iter().take(MAX_WEBHOOK_ADDRESSES) {
+        match tokio::time::timeout(CONNECT_TIME, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => last = error,
+            Err(timeout) => last = timeout.into(),
+        }
+    }
+    Err(last)
+}
+
+/// The bytes of a request. A parsed URL has no spaces or line ends, and the id is escaped.
+fn request(url: &Url, secret: &Secret, message: &Message<'_>) -> Vec<u8> {
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: {host}\r\nuser-agent: aspen/{version}\r\n\
+         content-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n\
+         webhook-id: {id}\r\nwebhook-timestamp: {seconds}\r\nwebhook-signature: {signature}\r\n\r\n",
+        path = &url[Position::BeforePath..Position::AfterQuery],
+        host = &url[Position::BeforeHost..Position::AfterPort],
+        version = env!("CARGO_PKG_VERSION"),
+        length = message.body.len(),
+        id = message.id.escape_default(),
+        seconds = message.seconds,
+        signature = secret.sign(message),
+    );
+    [head.as_bytes(), message.body].concat()
+}
+
+/// Sends a request, and returns the status of the response.
+async fn exchange(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &[u8],
+) -> io::Result<u16> {
+    stream.write_all(request).await?;
+    stream.flush().await?;
+    let (mut stream, mut response) = (stream.take(MAX_WEBHOOK_RESPONSE_BYTES as u64), Vec::new());
+    while stream.read_buf(&mut response).await? > 0 {
+        if let Some(status) = status(&response)? {
+            return Ok(status);
+        }
+    }
+    Err(io::Error::other(match stream.limit() {
+        0 => "the headers of the response are too long",
+        _ => "the connection closed without a response",
+    }))
+}
+
+/// The final status in the start of a response, once its headers are complete.
+fn status(mut response: &[u8]) -> io::Result<Option<u16>> {
+    loop {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS];
+        let mut head = httparse::Response::new(&mut headers);
+        match (head.parse(response), head.code) {
+            (Ok(httparse::Status::Partial), _) => return Ok(None),
+            (Ok(httparse::Status::Complete(end)), Some(100..200)) => response = &response[end..],
+            (Ok(httparse::Status::Complete(_)), status) => return Ok(status),
+            (Err(_), _) => return Err(io::Error::other("the response is not HTTP/1.1")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,267 @@
+//! The unfinished jobs of a cluster, as the leader keeps them: a state machine without clock or I/O.
+//!
+//! A job changes by [`Board::take_out`] and [`Board::save`]. The first removes it from all indexes; the second
+//! writes its row into the [`Draft`] and enters it where it belongs now. So no index can be forgotten.
+//!
+//! Invariants: all but the ends of leases can be rebuilt from the rows; a job is *ready* exactly if it is
+//! pending and no job with its order key runs or is older.
+
+mod attempts;
+mod control;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_api::codec::Wire;
+
+pub(crate) use attempts::Taken;
+
+use crate::limits::MAX_JOB_CRASHES;
+use crate::requests::TypeCounts;
+use crate::rows::{self, Draft, Kept, Row};
+use crate::{Job, JobStatus, JobType, Priority};
+
+/// An unfinished job.
+struct Open {
+    row: Row,
+    /// Bytes of its row.
+    bytes: usize,
+    /// When its worker counts as lost, if it runs.
+    lease_ends_ms: u64,
+}
+
+/// The order in which ready jobs start.
+type Rank = (Reverse<Priority>, u64);
+
+/// The jobs of one type.
+#[derive(Default)]
+struct Queue {
+    /// The jobs that can start, the suspects apart: see [`is_suspect`].
+    ready: [BTreeSet<Rank>; 2],
+    /// Jobs for each status, by its number.
+    counts: [u64; JobStatus::ALL.len()],
+    /// The unfinished jobs with each order key.
+    lines: BTreeMap<String, Line>,
+}
+
+#[derive(Default)]
+struct Line {
+    jobs: BTreeSet<u64>,
+    /// Whether one of them runs. That may be a later one, if a user has retried an earlier one.
+    is_running: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Board {
+    /// The rows of the transaction that is being put together.
+    pub(crate) draft: Draft,
+    /// The time of that transaction, by the leader's wall clock.
+    pub(crate) now_ms: u64,
+    /// The number of the newest job.
+    pub(crate) last_number: u64,
+    /// Workers with an attempt that they are to stop, until they are told.
+    pub(crate) alerted: BTreeSet<u64>,
+    open: BTreeMap<u64, Box<Open>>,
+    open_bytes: usize,
+    queues: BTreeMap<JobType, Queue>,
+    /// When something is due for a job, and the job.
+    timers: BTreeSet<(u64, u64)>,
+    /// A worker, and a job that it runs.
+    held: BTreeSet<(u64, u64)>,
+    /// The suspects among these.
+    held_suspects: BTreeSet<(u64, u64)>,
+    /// A job, and a job that waits for it.
+    dependents: BTreeSet<(u64, u64)>,
+    /// Jobs that others wait for and that may be finished. Their rows say how.
+    unsettled: BTreeSet<u64>,
+}
+
+impl Open {
+    fn timer(&self) -> Option<u64> {
+        match (&self.row.hold, self.row.job.status) {
+            (Some(hold), _) => Some(hold.ends_ms.unwrap_or(u64::MAX).min(self.lease_ends_ms)),
+            (None, JobStatus::Scheduled | JobStatus::Retrying) => Some(self.row.job.due_ms),
+            (None, _) => None,
+        }
+    }
+}
+
+fn rank(job: &Job) -> Rank {
+    (Reverse(job.options.priority), job.id.number)
+}
+
+/// Whether a job fails if it loses another worker. A worker gets one suspect at a time, so that a job that
+/// kills workers takes no other job with it. Hooks are delivered by leaders, which die for other reasons.
+fn is_suspect(job: &Job) -> bool {
+    job.crashes >= MAX_JOB_CRASHES - 1 && !job.id.job_type.is_of_hook()
+}
+
+/// The second halves of the pairs that begin with `first`.
+fn seconds(pairs: &BTreeSet<(u64, u64)>, first: u64) -> impl Iterator<Item = u64> {
+    pairs.range((first, 0)..=(first, u64::MAX)).map(|(_, second)| *second)
+}
+
+fn toggle<T: Ord>(set: &mut BTreeSet<T>, element: T, is_in: bool) {
+    match is_in {
+        true => set.insert(element),
+        false => set.remove(&element),
+    };
+}
+
+impl Board {
+    /// Takes over an unfinished job from the store. Its worker gets a whole lease to find this leader.
+    pub(crate) fn load(&mut self, row: Row, bytes: usize) {
+        let lease_ms = row.hold.as_ref().map_or(0, |hold| hold.lease_ms);
+        let lease_ends_ms = self.now_ms.saturating_add(lease_ms);
+        self.enter(Box::new(Open { row, bytes, lease_ends_ms }));
+    }
+
+    /// Takes over the counts of finished jobs from the store.
+    pub(crate) fn load_kept(&mut self, job_type: JobType, kept: &Kept) {
+        let counts = &mut self.queues.entry(job_type).or_default().counts;
+        counts[JobStatus::Completed as usize] = kept.completed;
+        counts[JobStatus::Failed as usize] = kept.failed;
+        counts[JobStatus::Cancelled as usize] = kept.cancelled;
+    }
+
+    /// When the next timer is due.
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Whether a job of this type can start.
+    pub(crate) fn has_ready(&self, job_type: &JobType) -> bool {
+        self.queues
+            .get(job_type)
+            .is_some_and(|queue| queue.ready.iter().any(|jobs| !jobs.is_empty()))
+    }
+
+    /// The job of a type that a worker gets next.
+    pub(crate) fn next_for(&self, worker: u64, job_type: &JobType) -> Option<Rank> {
+        let [others, suspects] = &self.queues.get(job_type)?.ready;
+        let suspect =
+            suspects.first().filter(|_| seconds(&self.held_suspects, worker).next().is_none());
+        others.first().into_iter().chain(suspect).min().copied()
+    }
+
+    /// How many jobs a worker runs.
+    pub(crate) fn running_at(&self, worker: u64) -> usize {
+        seconds(&self.held, worker).count()
+    }
+
+    /// The jobs of each type.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = TypeCounts> {
+        self.queues.iter().map(|(job_type, queue)| TypeCounts {
+            job_type: job_type.clone(),
+            counts: queue.counts.to_vec(),
+        })
+    }
+
+    /// Removes a job from the board, until it is saved or entered again.
+    fn take_out(&mut self, number: u64) -> Option<Box<Open>> {
+        let job = &self.open.get(&number)?.row.job;
+        let (job_type, key) = (job.id.job_type.clone(), job.options.order_key.clone());
+        self.mark_first(&job_type, key.as_deref(), false);
+        let open = self.open.remove(&number)?;
+        self.index(&open, false);
+        self.mark_first(&job_type, key.as_deref(), true);
+        Some(open)
+    }
+
+    /// Puts a job on the board without a write.
+    fn enter(&mut self, open: Box<Open>) {
+        let job = &open.row.job;
+        let (job_type, key) = (job.id.job_type.clone(), job.options.order_key.clone());
+        self.mark_first(&job_type, key.as_deref(), false);
+        self.index(&open, true);
+        let finished = open.row.awaited.iter().filter(|awaited| !self.open.contains_key(awaited));
+        self.unsettled.extend(finished);
+        self.open.insert(job.id.number, open);
+        self.mark_first(&job_type, key.as_deref(), true);
+    }
+
+    /// Writes a job that was taken out, and puts it on the board unless it is finished.
+    fn save(&mut self, mut open: Box<Open>) -> Job {
+        let job = open.row.job.clone();
+        let (number, value) = (job.id.number, open.row.to_bytes());
+        open.bytes = value.len();
+        self.draft.set(rows::job(job.status, number), value);
+        if !job.status.is_final() {
+            if !self.queues.contains_key(&job.id.job_type) {
+                self.draft.set(rows::kept(&job.id.job_type), Kept::default().to_bytes());
+            }
+            self.enter(open);
+            return job;
+        }
+        self.draft.delete(rows::job(JobStatus::Pending, number), open.bytes as u64);
+        self.count_kept(&job, true);
+        if seconds(&self.dependents, number).next().is_some() {
+            self.unsettled.insert(number);
+        }
+        job
+    }
+
+    /// Adds a job to the indexes, or removes it from them.
+    fn index(&mut self, open: &Open, is_in: bool) {
+        let Row { job, hold, awaited, .. } = &open.row;
+        let number = job.id.number;
+        let queue = self.queues.entry(job.id.job_type.clone()).or_default();
+        let count = &mut queue.counts[job.status as usize];
+        (*count, self.open_bytes) = match is_in {
+            true => (*count + 1, self.open_bytes + open.bytes),
+            false => (*count - 1, self.open_bytes - open.bytes),
+        };
+        if let Some(key) = &job.options.order_key {
+            let line = queue.lines.entry(key.clone()).or_default();
+            toggle(&mut line.jobs, number, is_in);
+            if hold.is_some() {
+                line.is_running = is_in;
+            }
+            if line.jobs.is_empty() {
+                queue.lines.remove(key);
+            }
+        } else if job.status == JobStatus::Pending {
+            toggle(&mut queue.ready[usize::from(is_suspect(job))], rank(job), is_in);
+        }
+        if let Some(at) = open.timer() {
+            toggle(&mut self.timers, (at, number), is_in);
+        }
+        if let Some(hold) = hold {
+            toggle(&mut self.held, (hold.worker, number), is_in);
+            toggle(&mut self.held_suspects, (hold.worker, number), is_in && is_suspect(job));
+        }
+        for awaited in awaited {
+            toggle(&mut self.dependents, (*awaited, number), is_in);
+        }
+    }
+
+    /// Makes the first job with an order key ready if it can start, or takes that back before the line changes.
+    fn mark_first(&mut self, job_type: &JobType, key: Option<&str>, is_ready: bool) {
+        let (Some(key), Some(queue)) = (key, self.queues.get_mut(job_type)) else { return };
+        let line = queue.lines.get(key).filter(|line| !line.is_running);
+        let first = line.and_then(|line| self.open.get(line.jobs.first()?));
+        if let Some(first) = first.filter(|first| first.row.job.status == JobStatus::Pending) {
+            let job = &first.row.job;
+            toggle(&mut queue.ready[usize::from(is_suspect(job))], rank(job), is_ready);
+        }
+    }
+
+    /// Counts a finished job that is kept from now on, or no longer.
+    fn count_kept(&mut self, job: &Job, is_kept: bool) {
+        let job_type = &job.id.job_type;
+        let counts = &mut self.queues.entry(job_type.clone()).or_default().counts;
+        let count = &mut counts[job.status as usize];
+        *count = if is_kept { *count + 1 } else { count.saturating_sub(1) };
+        let [completed, failed, cancelled] = JobStatus::FINAL.map(|status| counts[status as usize]);
+        if counts.iter().any(|count| *count > 0) {
+            return self
+                .draft
+                .set(rows::kept(job_type), Kept { completed, failed, cancelled }.to_bytes());
+        }
+        self.draft.delete(rows::kept(job_type), 0);
+        self.queues.remove(job_type);
+    }
+}

@@ -1,0 +1,264 @@
+//! Attempts: how they begin, log and end.
+//!
+//! Invariant: a request of a worker counts only if it names the running attempt and that attempt's worker.
+
+use aspen_api::{ApiError, ErrorCode};
+use bytes::Bytes;
+
+use super::{Board, Open, is_suspect, seconds};
+use crate::limits::{
+    JOB_LOG_PAGE_BYTES, MAX_JOB_CRASHES, MAX_JOB_LOG_PAGES, MAX_JOB_REQUEST_BYTES,
+    MAX_JOBS_PER_REQUEST,
+};
+use crate::rows::{self, Hold, Row, Value};
+use crate::work::{Attempt, FinishJob, Outcome, ReportJob, Stop, StopReason, WorkerSpec};
+use crate::{Job, JobStatus, Policy, Progress, shortened};
+
+/// Time after a timeout in which the worker ends the attempt itself. The leader ends it afterwards.
+const TIMEOUT_GRACE_MS: u64 = 15_000;
+
+/// A job that a worker gets, without its values.
+pub(crate) struct Taken {
+    pub(crate) job: Job,
+    pub(crate) policy: Policy,
+    pub(crate) has_data: bool,
+    pub(crate) has_file: bool,
+}
+
+impl Taken {
+    fn of(row: &Row) -> Option<Self> {
+        let (job, policy) = (row.job.clone(), row.hold.as_ref()?.policy);
+        Some(Self { job, policy, has_data: row.data_bytes > 0, has_file: row.file_bytes > 0 })
+    }
+}
+
+impl Board {
+    /// The jobs that a worker was given in a round. It asks again, so it has not got them.
+    pub(crate) fn taken_in(&mut self, worker: &WorkerSpec, round: u64) -> Vec<Taken> {
+        let rows = seconds(&self.held, worker.id).filter_map(|job| Some(&self.open.get(&job)?.row));
+        let is_missed = |row: &&Row| {
+            row.hold.as_ref().is_some_and(|hold| hold.round == round)
+                && worker.types().any(|job_type| *job_type == row.job.id.job_type)
+        };
+        let taken: Vec<Taken> =
+            rows.filter(is_missed).filter_map(Taken::of).take(MAX_JOBS_PER_REQUEST).collect();
+        taken.iter().for_each(|taken| self.renew(taken.job.id.number));
+        taken
+    }
+
+    /// Begins attempts of up to `count` jobs at a worker.
+    pub(crate) fn take(&mut self, worker: &WorkerSpec, round: u64, count: usize) -> Vec<Taken> {
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while taken.len() < count.min(MAX_JOBS_PER_REQUEST) && bytes < MAX_JOB_REQUEST_BYTES {
+            let firsts = worker.offers.iter().filter_map(|offer| {
+                Some((self.next_for(worker.id, &offer.job_type)?, offer.policy))
+            });
+            let Some(((_, number), policy)) = firsts.min_by_key(|(rank, _)| *rank) else { break };
+            let Some(mut open) = self.take_out(number) else { break };
+            self.begin(&mut open, worker, round, policy);
+            bytes += (open.row.data_bytes + open.row.file_bytes) as usize;
+            taken.extend(Taken::of(&open.row));
+            self.save(open);
+        }
+        taken
+    }
+
+    fn begin(&mut self, open: &mut Open, worker: &WorkerSpec, round: u64, policy: Policy) {
+        let row = &mut open.row;
+        row.job.attempts = row.job.attempts.saturating_add(1);
+        if row.job.log_bytes > 0 {
+            let heading = format!("\n--- attempt {} on {} ---\n", row.job.attempts, worker.name);
+            self.append(row, heading.as_bytes());
+        }
+        let job = &mut row.job;
+        (job.status, job.started_ms) = (JobStatus::Running, Some(self.now_ms));
+        (job.worker, job.progress) = (Some(worker.name.clone()), None);
+        let policy = job.options.policy.or(policy);
+        let grace_ends_ms = self.now_ms.saturating_add(TIMEOUT_GRACE_MS);
+        row.hold = Some(Hold {
+            worker: worker.id,
+            round,
+            lease_ms: worker.lease_ms,
+            policy,
+            log_start: job.log_bytes,
+            ends_ms: policy.timeout_ms.map(|timeout_ms| grace_ends_ms.saturating_add(timeout_ms)),
+        });
+        open.lease_ends_ms = self.now_ms.saturating_add(worker.lease_ms);
+    }
+
+    /// The job of an attempt, if the attempt runs at this worker.
+    fn held_by(&self, worker: u64, attempt: &Attempt) -> Option<&Row> {
+        self.unfinished(&attempt.id).filter(|row| {
+            row.job.attempts == attempt.number
+                && row.hold.as_ref().is_some_and(|hold| hold.worker == worker)
+        })
+    }
+
+    /// Gives the worker of a job a whole lease from now on.
+    fn renew(&mut self, number: u64) {
+        let Some(Open { row, lease_ends_ms, .. }) = self.open.get(&number).map(|open| &**open)
+        else {
+            return;
+        };
+        let Some(hold) = &row.hold else { return };
+        let ends_ms = self.now_ms.saturating_add(hold.lease_ms);
+        if ends_ms > *lease_ends_ms
+            && let Some(mut open) = self.take_out(number)
+        {
+            open.lease_ends_ms = ends_ms;
+            self.enter(open);
+        }
+    }
+
+    /// Gives all workers time to report. The leader was away, so that nothing could reach it.
+    pub(crate) fn renew_all(&mut self) {
+        let running: Vec<u64> = self.held.iter().map(|(_, number)| *number).collect();
+        let grace_ends_ms = self.now_ms.saturating_add(TIMEOUT_GRACE_MS);
+        for number in running {
+            let Some(mut open) = self.take_out(number) else { continue };
+            if let Some(hold) = &mut open.row.hold {
+                open.lease_ends_ms = self.now_ms.saturating_add(hold.lease_ms);
+                hold.ends_ms = hold.ends_ms.map(|ends_ms| ends_ms.max(grace_ends_ms));
+            }
+            self.enter(open);
+        }
+    }
+
+    /// Renews the leases of a worker's attempts.
+    pub(crate) fn keep(&mut self, worker: u64, attempts: &[Attempt]) {
+        for attempt in attempts {
+            if self.held_by(worker, attempt).is_some() {
+                self.renew(attempt.id.number);
+            }
+        }
+    }
+
+    /// The attempts among these that their worker is to stop.
+    pub(crate) fn stops(&self, worker: u64, attempts: &[Attempt]) -> Vec<Stop> {
+        let stop = |attempt: &Attempt| {
+            let reason = match self.held_by(worker, attempt) {
+                Some(row) => row.job.is_cancelling.then_some(StopReason::Cancelled)?,
+                None => StopReason::Replaced,
+            };
+            Some(Stop { attempt: attempt.clone(), reason })
+        };
+        attempts.iter().filter_map(stop).collect()
+    }
+
+    /// See [`ReportJob`]. Returns whether the attempt runs.
+    pub(crate) fn report(&mut self, report: ReportJob) -> Result<bool, ApiError> {
+        let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(false) };
+        let logged = row.job.log_bytes - row.hold.as_ref().map_or(0, |hold| hold.log_start);
+        let Some(known) = logged.checked_sub(report.offset) else {
+            let text = format!("the attempt has logged {logged} bytes, not {}", report.offset);
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+        };
+        let Some(mut open) = self.take_out(report.attempt.id.number) else { return Ok(false) };
+        self.append(&mut open.row, report.log.get(known as usize..).unwrap_or_default());
+        if let Some(progress) = report.progress {
+            open.row.job.progress =
+                Some(Progress { percent: progress.percent.min(100), ..progress });
+        }
+        self.save(open);
+        Ok(true)
+    }
+
+    /// Appends to the log of a job. A full page gets a row, and replaces the oldest one that is kept.
+    fn append(&mut self, row: &mut Row, bytes: &[u8]) {
+        let (number, first) = (row.job.id.number, row.log_pages().end);
+        let text = [&row.log_tail, bytes].concat();
+        let pages = text.chunks_exact(JOB_LOG_PAGE_BYTES);
+        row.log_tail = Bytes::copy_from_slice(pages.remainder());
+        row.job.log_bytes += bytes.len() as u64;
+        for (page, bytes) in (first..).zip(pages) {
+            self.draft.set(rows::log_page(number, page), Bytes::copy_from_slice(bytes));
+            if let Some(oldest) = page.checked_sub(MAX_JOB_LOG_PAGES) {
+                self.draft.delete(rows::log_page(number, oldest), JOB_LOG_PAGE_BYTES as u64);
+            }
+        }
+    }
+
+    /// See [`FinishJob`]. Returns whether the attempt ran until now.
+    pub(crate) fn finish(&mut self, finish: FinishJob) -> bool {
+        let FinishJob { worker, attempt, outcome } = finish;
+        if self.held_by(worker, &attempt).is_none() {
+            return false;
+        }
+        let Some(mut open) = self.take_out(attempt.id.number) else { return false };
+        open.row.finished_attempt = attempt.number;
+        self.end(open, outcome);
+        true
+    }
+
+    /// Ends the attempt of a job that was taken out.
+    fn end(&mut self, mut open: Box<Open>, outcome: Outcome) {
+        let policy = open.row.hold.take().map(|hold| hold.policy).unwrap_or_default();
+        let job = &mut open.row.job;
+        match outcome {
+            Outcome::Completed { result } => {
+                job.error = None;
+                open.row.result_bytes = self.set_value(Value::Result, job.id.number, result);
+                self.delete_input(&mut open.row);
+                self.finish_as(open, JobStatus::Completed)
+            }
+            Outcome::Failed { .. } | Outcome::Released {} if job.is_cancelling => {
+                self.finish_as(open, JobStatus::Cancelled)
+            }
+            Outcome::Released {} => self.queue(open),
+            Outcome::Failed { error, is_final } => {
+                // Its worker has lived through it.
+                job.crashes = 0;
+                (job.failures, job.error) = (job.failures.saturating_add(1), Some(error));
+                if is_final || job.failures > policy.retries.unwrap_or(0) {
+                    self.finish_as(open, JobStatus::Failed)
+                } else {
+                    let wait_ms = policy.wait_ms(job.failures, job.id.number);
+                    job.due_ms = self.now_ms.saturating_add(wait_ms);
+                    self.queue(open)
+                }
+            }
+        };
+    }
+
+    /// Does what is due, as far as the transaction has room.
+    pub(crate) fn run_timers(&mut self) {
+        while let Some(&(at, number)) = self.timers.first()
+            && at <= self.now_ms
+            && self.draft.has_room()
+            && let Some(mut open) = self.take_out(number)
+        {
+            match open.row.hold.clone() {
+                Some(hold) => self.expire(open, &hold),
+                None => {
+                    open.row.job.status = JobStatus::Pending;
+                    self.enter(open);
+                }
+            }
+        }
+    }
+
+    /// Ends an attempt without its worker.
+    fn expire(&mut self, mut open: Box<Open>, hold: &Hold) {
+        self.alerted.insert(hold.worker);
+        let job = &mut open.row.job;
+        let worker = job.worker.clone().unwrap_or_default();
+        if job.is_cancelling {
+            return self.end(open, Outcome::Released {});
+        }
+        if open.lease_ends_ms > self.now_ms {
+            let error = format!("timeout; its worker {worker} did not stop it");
+            return self.end(open, Outcome::Failed { error, is_final: false });
+        }
+        let was_suspect = is_suspect(job);
+        job.crashes = job.crashes.saturating_add(1);
+        if !was_suspect {
+            job.error = Some(format!("its worker {worker} was lost"));
+            return self.end(open, Outcome::Released {});
+        }
+        job.error = Some(shortened(format!(
+            "crash: {MAX_JOB_CRASHES} workers were lost while they ran it, the last one {worker}"
+        )));
+        open.row.hold = None;
+        self.finish_as(open, JobStatus::Failed);
+    }
+}

@@ -1,0 +1,294 @@
+//! What users do with jobs, and what happens to jobs that wait for others.
+
+use std::collections::BTreeSet;
+
+use aspen_api::codec::Wire;
+use aspen_api::{ApiError, ErrorCode, runs_commands};
+use bytes::Bytes;
+
+use super::{Board, Open, seconds};
+use crate::limits::{
+    JOB_LOG_PAGE_BYTES, MAX_JOB_TYPES, MAX_OPEN_JOB_BYTES, MAX_OPEN_JOBS, MAX_OPEN_JOBS_OF_TYPE,
+    RESERVED_JOB_TYPES,
+};
+use crate::reads::not_found;
+use crate::requests::{Admission, Admitted};
+use crate::rows::{self, Row, Value};
+use crate::{IfFailed, Job, JobId, JobStatus, JobType, NewJob, Start, shortened};
+
+/// Time for a worker to stop a cancelled job. The job is cancelled afterwards in any case.
+const CANCEL_MS: u64 = 30_000;
+
+fn conflict(job: &Job, advice: &str) -> ApiError {
+    let text = format!("the job {} {}; {advice}", job.id, job.status.phrase());
+    ApiError::new(ErrorCode::Conflict, text)
+}
+
+impl Board {
+    /// Stores jobs, all or none. The rows of their idempotency keys were read.
+    pub(crate) fn submit(&mut self, jobs: Vec<NewJob>) -> Result<Vec<Admitted>, ApiError> {
+        let new: Vec<&JobType> = jobs
+            .iter()
+            .filter(|job| self.stand_in(job).is_none())
+            .map(|job| &job.job_type)
+            .collect();
+        self.ensure_room(&new)?;
+        let admit = |job: NewJob| self.stand_in(&job).unwrap_or_else(|| self.create(job));
+        Ok(jobs.into_iter().map(admit).collect())
+    }
+
+    /// The job that makes a new one needless.
+    fn stand_in(&self, job: &NewJob) -> Option<Admitted> {
+        let job_type = &job.job_type;
+        let admitted = |admission, number| Admitted {
+            id: JobId { job_type: job_type.clone(), number },
+            admission,
+        };
+        let key = job.idempotency_key.as_ref().map(|key| rows::idempotency(job_type, key));
+        if let Some(number) = key.and_then(|key| self.draft.get(&key)) {
+            return Some(admitted(Admission::Duplicate, number));
+        }
+        let key = job.options.order_key.as_ref().filter(|_| job.should_skip_if_busy)?;
+        let first = self.queues.get(job_type)?.lines.get(key)?.jobs.first()?;
+        Some(admitted(Admission::Skipped, *first))
+    }
+
+    /// Fails unless there is room for one more unfinished job of each of these types.
+    fn ensure_room(&self, new: &[&JobType]) -> Result<(), ApiError> {
+        let full = |text: String| {
+            let advice = "start workers, or cancel jobs: aspen-cli job status";
+            Err(ApiError::new(ErrorCode::RateLimited, format!("{text}; {advice}")))
+        };
+        let is_full = self.open.len() + new.len() > MAX_OPEN_JOBS;
+        if !new.is_empty() && (is_full || self.open_bytes > MAX_OPEN_JOB_BYTES) {
+            return full(format!("the cluster has {} unfinished jobs", self.open.len()));
+        }
+        let mut unknown = BTreeSet::new();
+        for job_type in new {
+            let Some(queue) = self.queues.get(job_type) else {
+                unknown.insert(job_type);
+                continue;
+            };
+            let statuses = JobStatus::ALL.iter().filter(|status| !status.is_final());
+            let open: u64 = statuses.map(|status| queue.counts[*status as usize]).sum();
+            if open >= MAX_OPEN_JOBS_OF_TYPE {
+                return full(format!("{open} jobs of the type {job_type} are unfinished"));
+            }
+        }
+        let is_reserved = unknown.iter().all(|of| of.is_of_hook() || runs_commands(of.as_str()));
+        let limit = MAX_JOB_TYPES + if is_reserved { RESERVED_JOB_TYPES } else { 0 };
+        if self.queues.len() + unknown.len() > limit {
+            let text = format!(
+                "the cluster keeps jobs of {limit} types; put what varies into tags or data, and remove \
+                 the jobs of unused types"
+            );
+            return Err(ApiError::new(ErrorCode::RateLimited, text));
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, new: NewJob) -> Admitted {
+        self.last_number += 1;
+        let id = JobId { job_type: new.job_type, number: self.last_number };
+        if let Some(key) = &new.idempotency_key {
+            self.draft.set(rows::idempotency(&id.job_type, key), id.number.to_bytes());
+        }
+        let due_ms = match new.start {
+            Start::After { delay_ms } => self.now_ms.saturating_add(delay_ms),
+            Start::At { time_ms } => time_ms,
+        };
+        let awaited: BTreeSet<u64> = new.after.iter().map(|id| id.number).collect();
+        let job = Job {
+            id: id.clone(),
+            status: JobStatus::Pending,
+            options: new.options,
+            after: new.after,
+            if_failed: new.if_failed,
+            idempotency_key: new.idempotency_key,
+            created_ms: self.now_ms,
+            due_ms,
+            started_ms: None,
+            finished_ms: None,
+            attempts: 0,
+            failures: 0,
+            crashes: 0,
+            worker: None,
+            progress: None,
+            error: None,
+            is_cancelling: false,
+            log_bytes: 0,
+        };
+        let row = Row {
+            job,
+            awaited: awaited.into_iter().collect(),
+            hold: None,
+            finished_attempt: 0,
+            data_bytes: self.set_value(Value::Data, id.number, new.data),
+            file_bytes: self.set_value(Value::File, id.number, new.file),
+            result_bytes: 0,
+            log_tail: Bytes::new(),
+        };
+        self.queue(Box::new(Open { row, bytes: 0, lease_ends_ms: 0 }));
+        Admitted { id, admission: Admission::Created }
+    }
+
+    /// Stores a value of a job, and returns its size.
+    pub(super) fn set_value(&mut self, value: Value, number: u64, bytes: Bytes) -> u32 {
+        let size = bytes.len() as u32;
+        if size > 0 {
+            self.draft.set(rows::value(value, number), bytes);
+        }
+        size
+    }
+
+    /// Deletes the data and the file of a job.
+    pub(super) fn delete_input(&mut self, row: &mut Row) {
+        for (value, size) in
+            [(Value::Data, &mut row.data_bytes), (Value::File, &mut row.file_bytes)]
+        {
+            if *size > 0 {
+                self.draft.delete(rows::value(value, row.job.id.number), u64::from(*size));
+            }
+            *size = 0;
+        }
+    }
+
+    /// Saves a job that is to get an attempt, with the status that says what it waits for.
+    pub(super) fn queue(&mut self, mut open: Box<Open>) -> Job {
+        let Row { job, awaited, .. } = &mut open.row;
+        job.status = match (awaited.is_empty(), job.due_ms <= self.now_ms) {
+            (false, _) => JobStatus::Waiting,
+            (true, true) => JobStatus::Pending,
+            (true, false) if job.failures > 0 => JobStatus::Retrying,
+            (true, false) => JobStatus::Scheduled,
+        };
+        self.save(open)
+    }
+
+    /// Saves a job as finished.
+    pub(super) fn finish_as(&mut self, mut open: Box<Open>, status: JobStatus) -> Job {
+        let job = &mut open.row.job;
+        (job.status, job.finished_ms, job.is_cancelling) = (status, Some(self.now_ms), false);
+        self.save(open)
+    }
+
+    /// An unfinished job.
+    pub(super) fn unfinished(&self, id: &JobId) -> Option<&Row> {
+        self.open.get(&id.number).map(|open| &open.row).filter(|row| row.job.id == *id)
+    }
+
+    /// A job whose finished rows were read.
+    fn find(&self, id: &JobId) -> Result<Row, ApiError> {
+        let row = self.unfinished(id).cloned().or_else(|| self.draft.finished(id.number));
+        row.filter(|row| row.job.id == *id).ok_or_else(|| not_found(id))
+    }
+
+    /// See [`CancelJob`](crate::requests::CancelJob).
+    pub(crate) fn cancel(&mut self, id: &JobId, reason: Option<String>) -> Result<Job, ApiError> {
+        let job = self.find(id)?.job;
+        if job.status == JobStatus::Cancelled || job.is_cancelling {
+            return Ok(job);
+        }
+        let too_late = || conflict(&job, "only an unfinished job can be cancelled");
+        let mut open = self.take_out(id.number).ok_or_else(too_late)?;
+        open.row.job.error = Some(reason.unwrap_or_else(|| "cancelled by a user".to_owned()));
+        let Some(hold) = &mut open.row.hold else {
+            return Ok(self.finish_as(open, JobStatus::Cancelled));
+        };
+        let ends_ms = self.now_ms.saturating_add(CANCEL_MS);
+        hold.ends_ms = Some(hold.ends_ms.map_or(ends_ms, |timeout| timeout.min(ends_ms)));
+        self.alerted.insert(hold.worker);
+        open.row.job.is_cancelling = true;
+        Ok(self.save(open))
+    }
+
+    /// See [`RetryJob`](crate::requests::RetryJob). The finished rows of the job's dependencies were read.
+    pub(crate) fn retry(&mut self, id: &JobId) -> Result<Job, ApiError> {
+        let mut row = self.find(id)?;
+        match row.job.status {
+            JobStatus::Scheduled | JobStatus::Retrying => drop(self.take_out(id.number)),
+            JobStatus::Failed | JobStatus::Cancelled => {
+                self.ensure_room(&[&id.job_type])?;
+                self.draft.delete(rows::job(row.job.status, id.number), 0);
+                self.count_kept(&row.job, false);
+                // Dead letters are kept for longer than the jobs that they waited for.
+                row.awaited.retain(|number| {
+                    self.open.contains_key(number) || self.draft.finished(*number).is_some()
+                });
+                let job = &mut row.job;
+                (job.failures, job.crashes, job.finished_ms, job.error) = (0, 0, None, None);
+            }
+            JobStatus::Completed => return Err(conflict(&row.job, "submit a new job instead")),
+            JobStatus::Pending | JobStatus::Waiting | JobStatus::Running => {
+                return Err(conflict(&row.job, "it needs no retry"));
+            }
+        }
+        row.job.due_ms = self.now_ms;
+        Ok(self.queue(Box::new(Open { row, bytes: 0, lease_ends_ms: 0 })))
+    }
+
+    /// Removes a finished job. It must have finished by `finished_by_ms`.
+    pub(crate) fn remove(&mut self, id: &JobId, finished_by_ms: u64) -> Result<(), ApiError> {
+        let mut row = self.find(id)?;
+        if row.job.finished_ms.is_none_or(|finished_ms| finished_ms > finished_by_ms) {
+            return Err(conflict(&row.job, "cancel it first"));
+        }
+        if seconds(&self.dependents, id.number).next().is_some() {
+            return Err(conflict(&row.job, "other jobs still wait for it. Try again"));
+        }
+        self.delete_input(&mut row);
+        if row.result_bytes > 0 {
+            self.draft.delete(rows::value(Value::Result, id.number), row.result_bytes.into());
+        }
+        for page in row.log_pages() {
+            self.draft.delete(rows::log_page(id.number, page), JOB_LOG_PAGE_BYTES as u64);
+        }
+        if let Some(key) = &row.job.idempotency_key {
+            self.draft.delete(rows::idempotency(&id.job_type, key), 0);
+        }
+        self.draft.delete(rows::job(row.job.status, id.number), row.log_tail.len() as u64);
+        self.count_kept(&row.job, false);
+        Ok(())
+    }
+
+    /// Jobs whose finished rows [`Board::settle`] needs.
+    pub(crate) fn unsettled(&self) -> impl Iterator<Item = u64> {
+        self.unsettled.iter().copied()
+    }
+
+    /// Tells the jobs that wait for a job how it has finished, as far as the transaction has room. Its finished
+    /// rows were read.
+    pub(crate) fn settle(&mut self, number: u64) {
+        let finished = self.draft.finished(number).map(|row| row.job.status);
+        // An unfinished job is settled when it finishes.
+        while !self.open.contains_key(&number) {
+            let dependent = seconds(&self.dependents, number).next();
+            if dependent.is_some() && !self.draft.has_room() {
+                return;
+            }
+            let Some(open) = dependent.and_then(|job| self.take_out(job)) else { break };
+            self.tell_dependent(open, number, finished);
+        }
+        self.unsettled.remove(&number);
+    }
+
+    fn tell_dependent(&mut self, mut open: Box<Open>, number: u64, finished: Option<JobStatus>) {
+        let Row { job, awaited, .. } = &mut open.row;
+        let status = match job.if_failed {
+            _ if finished == Some(JobStatus::Completed) => None,
+            IfFailed::Continue => None,
+            IfFailed::Fail => Some(JobStatus::Failed),
+            IfFailed::Skip => Some(JobStatus::Cancelled),
+        };
+        let Some(status) = status else {
+            awaited.retain(|awaited| *awaited != number);
+            self.queue(open);
+            return;
+        };
+        // The number stays among the awaited ones, so that a retry waits for that job again.
+        let id = job.after.iter().find(|id| id.number == number).map(JobId::to_string);
+        let fate = finished.map_or("was removed", JobStatus::phrase);
+        job.error = Some(shortened(format!("its dependency {} {fate}", id.unwrap_or_default())));
+        self.finish_as(open, status);
+    }
+}

@@ -1,0 +1,304 @@
+//! Random requests against a board that is loaded again at any moment.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use aspen_api::Key;
+use aspen_api::kv::WriteOperation;
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::*;
+use crate::work::{Attempt, FinishJob, Offer, Outcome, ReportJob, WorkerSpec};
+use crate::{IfFailed, JobId, NewJob, Policy, Start};
+
+#[derive(Clone, Debug)]
+enum Step {
+    Submit {
+        priority: usize,
+        order_key: Option<u8>,
+        after: Option<usize>,
+        if_failed: usize,
+        delay_ms: u64,
+    },
+    Take {
+        worker: u64,
+        count: usize,
+    },
+    /// Ends any attempt that ever began, also one that is long over.
+    Finish {
+        attempt: usize,
+        outcome: u8,
+    },
+    Log {
+        attempt: usize,
+        bytes: usize,
+    },
+    Cancel(usize),
+    Retry(usize),
+    Remove(usize),
+    Pass(u64),
+    NewLeader,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let (key, after) = (prop::option::of(0..2_u8), prop::option::weighted(0.3, any::<usize>()));
+    let submit = (0..4_usize, key, after, 0..3_usize, prop_oneof![Just(0), 0..3_000_u64]);
+    prop_oneof![
+        4 => submit.prop_map(|(priority, order_key, after, if_failed, delay_ms)| {
+            Step::Submit { priority, order_key, after, if_failed, delay_ms }
+        }),
+        4 => (0..3_u64, 1..3_usize).prop_map(|(worker, count)| Step::Take { worker, count }),
+        5 => (0..4_usize, 0..3_u8).prop_map(|(attempt, outcome)| Step::Finish { attempt, outcome }),
+        1 => (0..4_usize, 0..20_000_usize).prop_map(|(attempt, bytes)| Step::Log { attempt, bytes }),
+        1 => any::<usize>().prop_map(Step::Cancel),
+        2 => any::<usize>().prop_map(Step::Retry),
+        1 => any::<usize>().prop_map(Step::Remove),
+        2 => (0..4_000_u64).prop_map(Step::Pass),
+        1 => Just(Step::NewLeader),
+    ]
+}
+
+/// A board, its store, and what its users and workers have seen.
+#[derive(Default)]
+struct World {
+    board: Board,
+    store: BTreeMap<Key, Bytes>,
+    jobs: Vec<JobId>,
+    attempts: Vec<(u64, Attempt)>,
+    completed: BTreeSet<u64>,
+    retried: BTreeSet<u64>,
+}
+
+fn job_type() -> JobType {
+    "test".parse().unwrap()
+}
+
+impl World {
+    /// One transaction.
+    fn turn(&mut self, apply: impl FnOnce(&mut Self)) {
+        self.board.draft = Draft::new(self.store.clone());
+        self.board
+            .unsettled()
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(|job| self.board.settle(job));
+        self.board.run_timers();
+        apply(self);
+        for operation in std::mem::take(&mut self.board.draft).into_operations() {
+            match operation {
+                WriteOperation::Set { key, value, .. } => self.store.insert(key, value),
+                WriteOperation::Delete { key } => self.store.remove(&key),
+            };
+        }
+    }
+
+    fn loaded(&self) -> Board {
+        let (now_ms, last_number) = (self.board.now_ms, self.board.last_number);
+        let mut board = Board { now_ms, last_number, ..Board::default() };
+        for (key, value) in &self.store {
+            if rows::jobs(JobStatus::Pending, 0..u64::MAX).contains(key.as_bytes()) {
+                board.load(Row::from_bytes(value.clone()).unwrap(), value.len());
+            } else if let Some(job_type) = rows::type_of(key) {
+                board.load_kept(job_type, &Kept::from_bytes(value.clone()).unwrap());
+            }
+        }
+        board
+    }
+
+    fn job(&self, at: usize) -> Option<JobId> {
+        self.jobs.get(at % self.jobs.len().max(1)).cloned()
+    }
+
+    fn apply(&mut self, step: Step) {
+        let newest = |at: usize| self.attempts.iter().rev().nth(at).cloned();
+        match step {
+            Step::Submit { priority, order_key, after, if_failed, delay_ms } => {
+                let mut job = NewJob::new(job_type(), "data");
+                job.options.priority = Priority::ALL[priority];
+                job.options.order_key = order_key.map(|key| key.to_string());
+                job.after.extend(after.and_then(|at| self.job(at)));
+                (job.if_failed, job.start) = (IfFailed::ALL[if_failed], Start::After { delay_ms });
+                job.idempotency_key = Some(self.jobs.len().to_string());
+                self.jobs.push(self.board.submit(vec![job]).unwrap().remove(0).id);
+            }
+            Step::Take { worker, count } => self.take(worker, count),
+            Step::Finish { attempt, outcome } => {
+                newest(attempt).into_iter().for_each(|attempt| self.finish(attempt, outcome));
+            }
+            Step::Log { attempt, bytes } => {
+                newest(attempt).into_iter().for_each(|(worker, attempt)| {
+                    let log = vec![0; bytes].into();
+                    self.board
+                        .report(ReportJob { worker, attempt, offset: 0, log, progress: None })
+                        .unwrap();
+                });
+            }
+            Step::Cancel(at) => drop(self.job(at).map(|id| self.board.cancel(&id, None))),
+            Step::Retry(at) => {
+                let retried = self.job(at).and_then(|id| self.board.retry(&id).ok());
+                self.retried.extend(retried.map(|job| job.id.number));
+            }
+            Step::Remove(at) => drop(self.job(at).map(|id| self.board.remove(&id, u64::MAX))),
+            Step::Pass(ms) => self.board.now_ms += ms,
+            Step::NewLeader => unreachable!("it is no transaction"),
+        }
+    }
+
+    /// Takes jobs, and checks that each is the best one that may start.
+    fn take(&mut self, id: u64, count: usize) {
+        let offers = vec![Offer {
+            job_type: job_type(),
+            policy: Policy { retries: Some(1), ..Policy::default() },
+        }];
+        let worker = WorkerSpec { id, name: String::new(), offers, slots: 9, lease_ms: 5_000 };
+        for _ in 0..count {
+            let open: Vec<&Job> = self.board.open.values().map(|open| &open.row.job).collect();
+            let is_blocked = |job: &Job| {
+                let is_before = |other: &&Job| {
+                    other.id.number < job.id.number || other.status == JobStatus::Running
+                };
+                let key = &job.options.order_key;
+                key.is_some()
+                    && open.iter().any(|other| other.options.order_key == *key && is_before(other))
+            };
+            let has_suspect =
+                seconds(&self.board.held, id).any(|job| is_suspect(&self.board.open[&job].row.job));
+            let ready = open.iter().filter(|job| {
+                job.status == JobStatus::Pending
+                    && !is_blocked(job)
+                    && !(has_suspect && is_suspect(job))
+            });
+            let expected = ready.min_by_key(|job| rank(job)).map(|job| job.id.clone());
+            let taken = self.board.take(&worker, 0, 1).pop().map(|taken| taken.job);
+            assert_eq!(taken.as_ref().map(|job| &job.id), expected.as_ref());
+            let Some(job) = taken else { return };
+            assert!(job.due_ms <= self.board.now_ms && !self.completed.contains(&job.id.number));
+            let is_done = |id: &JobId| {
+                let is_removed =
+                    rows::finished(id.number).iter().all(|key| !self.store.contains_key(key))
+                        && !self.board.open.contains_key(&id.number);
+                is_removed && self.retried.contains(&job.id.number)
+                    || job.if_failed == IfFailed::Continue
+                    || self.completed.contains(&id.number)
+            };
+            assert!(job.after.iter().all(is_done), "{job:?}");
+            self.attempts.push((id, Attempt { id: job.id, number: job.attempts }));
+        }
+    }
+
+    fn finish(&mut self, (worker, attempt): (u64, Attempt), outcome: u8) {
+        let is_newest = !self
+            .attempts
+            .iter()
+            .any(|(_, other)| other.id == attempt.id && other.number > attempt.number);
+        let outcome = match outcome {
+            0 => Outcome::Completed { result: "result".into() },
+            1 => Outcome::Failed { error: String::new(), is_final: false },
+            _ => Outcome::Released {},
+        };
+        let (number, completes) = (attempt.id.number, matches!(outcome, Outcome::Completed { .. }));
+        let forged = FinishJob { worker: worker + 1, attempt, outcome };
+        assert!(!self.board.finish(forged.clone()));
+        if self.board.finish(FinishJob { worker, ..forged }) {
+            assert!(is_newest, "a replaced worker has finished a job");
+            assert!(!completes || self.completed.insert(number), "a job has completed twice");
+        }
+    }
+
+    /// The board in memory is the board that a new leader would load.
+    fn check(&mut self) {
+        self.turn(|_| {});
+        let mut loaded = self.loaded();
+        loaded.run_timers();
+        let state = |board: &Board| {
+            let ready: Vec<_> = board.queues.values().map(|queue| queue.ready.clone()).collect();
+            let counts: Vec<_> = board.counts().collect();
+            (ready, counts, board.held.clone(), board.dependents.clone(), board.open_bytes)
+        };
+        assert_eq!(state(&self.board), state(&loaded));
+    }
+}
+
+proptest! {
+    #[test]
+    fn jobs_start_in_order_and_complete_once(steps in prop::collection::vec(step(), 0..80)) {
+        let mut world = World::default();
+        for step in steps {
+            match step {
+                Step::NewLeader => world.board = world.loaded(),
+                step => world.turn(|world| world.apply(step)),
+            }
+            world.check();
+        }
+        // With a worker that completes everything, no job is left; and removing them leaves no row.
+        for _ in 0..4 * world.jobs.len() {
+            world.board.now_ms += 60_000;
+            world.turn(|world| world.take(0, 1));
+            world.turn(|world| world.apply(Step::Finish { attempt: 0, outcome: 0 }));
+        }
+        prop_assert!(world.board.open.is_empty());
+        (0..world.jobs.len()).for_each(|at| world.turn(|world| world.apply(Step::Remove(at))));
+        prop_assert_eq!(world.store.keys().collect::<Vec<_>>(), Vec::<&Key>::new());
+        prop_assert!(world.board.queues.is_empty() && world.board.timers.is_empty());
+    }
+}
+
+#[test]
+fn one_backlog_leaves_room_for_other_types() {
+    let mut board = Board::default();
+    let queue = board.queues.entry(job_type()).or_default();
+    queue.counts[JobStatus::Retrying as usize] = crate::limits::MAX_OPEN_JOBS_OF_TYPE;
+    let other = NewJob::new("other".parse().unwrap(), "");
+    let refused = board.submit(vec![other.clone(), NewJob::new(job_type(), "")]).unwrap_err();
+    assert_eq!((refused.code, board.last_number), (aspen_api::ErrorCode::RateLimited, 0));
+    assert!(board.submit(vec![other]).is_ok());
+}
+
+fn worker(id: u64, job_type: &JobType) -> WorkerSpec {
+    let offers = vec![Offer { job_type: job_type.clone(), policy: Policy::default() }];
+    WorkerSpec { id, name: String::new(), offers, slots: 9, lease_ms: 5_000 }
+}
+
+#[test]
+fn a_job_that_kills_its_workers_fails_alone_and_deliveries_of_hooks_never() {
+    for (job_type, left) in [(job_type(), 3), ("hook:a".parse().unwrap(), 4)] {
+        let mut board = Board::default();
+        board.submit(vec![NewJob::new(job_type.clone(), ""); 4]).unwrap();
+        for id in 0..MAX_JOB_CRASHES {
+            board.take(&worker(id.into(), &job_type), 0, 9);
+            board.now_ms += 5_000;
+            board.run_timers();
+        }
+        assert_eq!(board.open.len(), left);
+    }
+}
+
+#[test]
+fn after_an_outage_a_worker_can_report_a_job_whose_time_is_over() {
+    let (mut board, mut job) = (Board::default(), NewJob::new(job_type(), ""));
+    job.options.policy.timeout_ms = Some(1_000);
+    let id = board.submit(vec![job]).unwrap().remove(0).id;
+    board.take(&worker(1, &job_type()), 0, 1);
+    board.now_ms += 3_600_000;
+    board.renew_all();
+    board.run_timers();
+    let outcome = Outcome::Completed { result: Bytes::new() };
+    assert!(board.finish(FinishJob { worker: 1, attempt: Attempt { id, number: 1 }, outcome }));
+}
+
+#[test]
+fn a_retry_does_not_wait_for_a_job_that_was_removed() {
+    let mut world = World::default();
+    let submit =
+        |after| Step::Submit { priority: 0, order_key: None, after, if_failed: 0, delay_ms: 0 };
+    for step in [
+        submit(None),
+        submit(Some(0)),
+        Step::Cancel(0),
+        Step::Remove(0),
+        Step::Retry(1),
+        Step::Pass(0),
+    ] {
+        world.turn(|world| world.apply(step));
+    }
+    assert!(world.board.has_ready(&job_type()));
+}

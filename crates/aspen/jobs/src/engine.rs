@@ -1,0 +1,311 @@
+//! The leader's task that changes jobs.
+//!
+//! In one *turn* the task takes the requests that wait, reads the rows that they need, applies them to the
+//! [`Board`], stores the result in one transaction, and then answers. So many callers share a round of
+//! consensus.
+//!
+//! Invariants: each transaction compares and writes the head row, so that it fails if another leader has
+//! written since the board was loaded; an answer leaves only once the board is known to be current; after any
+//! failure the board is loaded again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{
+    BatchRead, Compare, CompareTarget, Consistency, KeyValue, Relation, ScanKeys, Transact,
+    WriteOperation,
+};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Request, Revision};
+use aspen_part::Site;
+use bytes::Bytes;
+use net_types::lock;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::JobStatus;
+use crate::board::Board;
+use crate::crew::Crew;
+use crate::limits::MAX_WAITING_JOB_REQUESTS;
+use crate::requests::TypeCounts;
+use crate::rows::{self, Draft, Kept, Row};
+
+/// Requests of one turn, and rows that are read for them before no further request is added.
+const TURN: (usize, usize) = (1_024, 400);
+/// Jobs of one turn that other jobs wait for.
+const SETTLED: usize = 100;
+/// The first and the longest pause after a failure.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// A turn that ends this much later than planned means that the leader stood still, or that its clock was set.
+const STALL_MS: u64 = 2_000;
+/// Numbers that a restored cluster leaves out. The old cluster may have given them to jobs after the backup.
+const NUMBERS_AFTER_RESTORE: u64 = 1_000_000_000;
+
+/// Sends an answer once the transaction is stored, or the error that kept it from that.
+pub(crate) type Reply = Box<dyn FnOnce(Result<(), ApiError>) + Send + Sync>;
+
+/// The reply that sends `answer`.
+pub(crate) fn reply<T: Send + Sync + 'static>(
+    sender: oneshot::Sender<Result<T, ApiError>>,
+    answer: Result<T, ApiError>,
+) -> Reply {
+    Box::new(move |stored| drop(sender.send(stored.and(answer))))
+}
+
+/// A request, and the rows that it needs.
+struct Command {
+    reads: Vec<Key>,
+    apply: Box<Apply>,
+}
+
+type Apply = dyn FnOnce(&mut Board, &mut Crew) + Send + Sync;
+
+/// The way to the task.
+#[derive(Default)]
+pub(crate) struct Engine {
+    /// Closed or absent while this node does not lead.
+    commands: Mutex<Option<mpsc::Sender<Command>>>,
+    /// The jobs of each type, for metrics.
+    pub(crate) counts: Mutex<Vec<TypeCounts>>,
+}
+
+impl Engine {
+    /// Has the next turn apply a request. `reads` are the keys that it may get from the draft.
+    pub(crate) fn send(
+        &self,
+        reads: Vec<Key>,
+        apply: impl FnOnce(&mut Board, &mut Crew) + Send + Sync + 'static,
+    ) -> Result<(), ApiError> {
+        let commands = lock(&self.commands);
+        let command = Command { reads, apply: Box::new(apply) };
+        match commands.as_ref().map(|commands| commands.try_send(command)) {
+            Some(Ok(())) => Ok(()),
+            Some(Err(mpsc::error::TrySendError::Full(_))) => {
+                let text = format!("{MAX_WAITING_JOB_REQUESTS} requests about jobs wait already");
+                Err(ApiError::new(ErrorCode::ServiceUnavailable, text))
+            }
+            Some(Err(mpsc::error::TrySendError::Closed(_))) | None => Err(interrupted(false)),
+        }
+    }
+
+    /// Applies a request, and returns its answer once its changes are stored.
+    pub(crate) async fn ask<T: Send + Sync + 'static>(
+        &self,
+        reads: Vec<Key>,
+        apply: impl FnOnce(&mut Board, &mut Crew) -> Result<T, ApiError> + Send + Sync + 'static,
+    ) -> Result<T, ApiError> {
+        let (sender, answer) = oneshot::channel();
+        self.send(reads, move |board, crew| {
+            let answer = apply(board, crew);
+            crew.replies.push(reply(sender, answer));
+        })?;
+        answer.await.unwrap_or_else(|_| Err(interrupted(true)))
+    }
+
+    /// Whether this node carries out requests.
+    pub(crate) fn is_running(&self) -> bool {
+        lock(&self.commands).as_ref().is_some_and(|commands| !commands.is_closed())
+    }
+
+    /// Carries out requests until it is dropped.
+    pub(crate) async fn run<S: KeyValueStore>(&self, site: &Site<S>) {
+        let mut pause = PAUSES.0;
+        loop {
+            let (sender, commands) = mpsc::channel(MAX_WAITING_JOB_REQUESTS);
+            *lock(&self.commands) = Some(sender);
+            let error = match Term::load(site, commands).await {
+                Ok(mut term) => {
+                    let Err(error) = term.serve(&self.counts).await;
+                    pause = if term.has_stored { PAUSES.0 } else { pause };
+                    error
+                }
+                Err(error) => error,
+            };
+            tracing::info!(%error, "jobs are read again from the store");
+            tokio::time::sleep(pause).await;
+            pause = (2 * pause).min(PAUSES.1);
+        }
+    }
+}
+
+/// The error for a request that the task did not answer. Clients repeat the request after either.
+pub(crate) fn interrupted(may_be_stored: bool) -> ApiError {
+    match may_be_stored {
+        true => {
+            ApiError::new(ErrorCode::Timeout, "the leader was interrupted before it had an answer")
+        }
+        false => ApiError::new(ErrorCode::ServiceUnavailable, "no node hands out jobs right now"),
+    }
+}
+
+/// The time from loading the board to the first failure.
+struct Term<'s, S> {
+    site: &'s Site<S>,
+    commands: mpsc::Receiver<Command>,
+    /// Commands that have not found room in a transaction yet.
+    queued: VecDeque<Command>,
+    board: Board,
+    crew: Crew,
+    /// The revision of the head row; 0 before the first job.
+    head: Revision,
+    has_stored: bool,
+}
+
+fn superseded() -> ApiError {
+    ApiError::new(ErrorCode::ServiceUnavailable, "another leader has changed the jobs")
+}
+
+/// Visits the rows of a range as they were at a revision.
+async fn each_row(
+    store: &impl KeyValueStore,
+    (range, revision): (KeyRange, Revision),
+    mut visit: impl FnMut(&KeyValue) -> Option<()>,
+) -> Result<(), ApiError> {
+    let mut next = Some(ScanKeys { revision: Some(revision), ..ScanKeys::newest(range) });
+    while let Some(scan) = next {
+        let page = store.scan(scan.clone()).await?;
+        for row in page.entries.iter().filter(|row| visit(row).is_none()) {
+            tracing::warn!(key = %row.key, "a row of jobs is damaged, and is ignored");
+        }
+        next = scan.next(&page);
+    }
+    Ok(())
+}
+
+impl<'s, S: KeyValueStore> Term<'s, S> {
+    async fn load(site: &'s Site<S>, commands: mpsc::Receiver<Command>) -> Result<Self, ApiError> {
+        let (store, mut board) = (&site.store, Board::default());
+        let found = store.get(rows::head()).await?;
+        let head = found.item.as_ref().map_or(Revision(0), |item| item.mod_revision);
+        if let Some(item) = found.item {
+            board.last_number = u64::from_newer(item.value)?;
+            let open = (rows::jobs(JobStatus::Pending, 0..u64::MAX), found.revision);
+            each_row(store, open, |KeyValue { item, .. }| {
+                // A copy, so that the job does not keep the memory of the whole page.
+                let row = Row::from_newer(Bytes::copy_from_slice(&item.value)).ok()?;
+                board.load(row, item.value.len());
+                Some(())
+            })
+            .await?;
+            each_row(store, (rows::all_kept(), found.revision), |KeyValue { key, item }| {
+                board.load_kept(rows::type_of(key)?, &Kept::from_newer(item.value.clone()).ok()?);
+                Some(())
+            })
+            .await?;
+        }
+        if found.revision.is_restored_since(head) {
+            board.last_number += NUMBERS_AFTER_RESTORE;
+        }
+        board.now_ms = site.member.wall_ms();
+        board.renew_all();
+        let (queued, crew) = Default::default();
+        Ok(Self { site, commands, queued, board, crew, head, has_stored: false })
+    }
+
+    async fn serve(&mut self, counts: &Mutex<Vec<TypeCounts>>) -> Result<Infallible, ApiError> {
+        loop {
+            *lock(counts) = self.board.counts().collect();
+            let planned_ms = self.wait().await;
+            let settled = self.read().await?;
+            let usual =
+                self.board.now_ms.saturating_sub(STALL_MS)..=planned_ms.saturating_add(STALL_MS);
+            self.board.now_ms = self.site.member.wall_ms();
+            if !usual.contains(&self.board.now_ms) {
+                self.board.renew_all();
+            }
+            self.apply(&settled);
+            let stored = self.store().await;
+            self.crew.replies.drain(..).for_each(|reply| reply(stored.clone()));
+            stored?;
+        }
+    }
+
+    /// Waits until there is something to do. Returns when that should have been at the latest.
+    async fn wait(&mut self) -> u64 {
+        let (last_ms, timer_ms) = (self.board.now_ms, self.board.next_timer_ms());
+        let now_ms = self.site.member.wall_ms();
+        let is_busy = !self.queued.is_empty()
+            || self.board.unsettled().next().is_some()
+            || self.crew.has_work(&self.board);
+        if is_busy || now_ms > last_ms.saturating_add(STALL_MS) {
+            // The store may answer at once, and the node has other tasks.
+            tokio::task::yield_now().await;
+            return last_ms;
+        }
+        let timer_ms = timer_ms.map_or(u64::MAX, |timer_ms| timer_ms.max(now_ms));
+        let timer = Duration::from_millis(timer_ms - now_ms);
+        // The clock may be set meanwhile.
+        let timer = timer.min(Duration::from_secs(60));
+        if let Ok(Some(command)) = tokio::time::timeout(timer, self.commands.recv()).await {
+            self.queued.push_back(command);
+        }
+        timer_ms
+    }
+
+    /// Reads the rows of the next turn. Returns the finished jobs among them that other jobs wait for.
+    async fn read(&mut self) -> Result<Vec<u64>, ApiError> {
+        let mut keys: Vec<Key> =
+            self.queued.iter().flat_map(|queued| queued.reads.clone()).collect();
+        while self.queued.len() < TURN.0
+            && keys.len() < TURN.1
+            && let Ok(command) = self.commands.try_recv()
+        {
+            keys.extend_from_slice(&command.reads);
+            self.queued.push_back(command);
+        }
+        let settled: Vec<u64> = self.board.unsettled().take(SETTLED).collect();
+        keys.extend(settled.iter().flat_map(|number| rows::finished(*number)));
+        let mut found = BTreeMap::new();
+        if !keys.is_empty() {
+            let read =
+                BatchRead { keys: keys.clone(), consistency: Consistency::Stale, revision: None };
+            let read = self.site.store.batch_read(read).await?;
+            if read.revision < self.head {
+                return Err(superseded());
+            }
+            let rows = keys.into_iter().zip(read.items);
+            found.extend(rows.filter_map(|(key, item)| Some((key, item?.value))));
+        }
+        self.board.draft = Draft::new(found);
+        Ok(settled)
+    }
+
+    /// Applies what has room in the transaction.
+    fn apply(&mut self, settled: &[u64]) {
+        let Self { board, crew, queued, .. } = self;
+        // The board's own work comes first, so that a flood of requests cannot starve it.
+        settled.iter().for_each(|number| board.settle(*number));
+        board.run_timers();
+        crew.serve(board);
+        while board.draft.has_room()
+            && let Some(command) = queued.pop_front()
+        {
+            (command.apply)(board, crew);
+        }
+        crew.serve(board);
+    }
+
+    /// Stores the changes of the turn. Without changes, makes sure that the answers come from a current board.
+    async fn store(&mut self) -> Result<(), ApiError> {
+        let store = &self.site.store;
+        let mut operations = std::mem::take(&mut self.board.draft).into_operations();
+        if operations.is_empty() {
+            if self.crew.replies.is_empty() {
+                return Ok(());
+            }
+            let head = store.get(rows::head()).await?.item;
+            let head = head.map_or(Revision(0), |item| item.mod_revision);
+            return if head == self.head { Ok(()) } else { Err(superseded()) };
+        }
+        operations.push(WriteOperation::set(rows::head(), self.board.last_number.to_bytes()));
+        let target = CompareTarget::ModRevision { revision: self.head };
+        let compares = vec![Compare { key: rows::head(), relation: Relation::Equal, target }];
+        let result = store.transact(Transact { compares, ..Transact::always(operations) }).await?;
+        if !result.is_success() {
+            return Err(superseded());
+        }
+        (self.head, self.has_stored) = (result.revision, true);
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! Jobs: work that completes, whichever worker or node dies.
+//!
+//! Users submit jobs ([`requests`]); workers take them, keep them with heartbeats and finish them ([`work`]).
+//! `aspen-worker` does both for programs. A job is a row of the store (`rows.rs`). The leader keeps the
+//! unfinished jobs in memory (`board.rs`), where one task applies all waiting requests and stores the result in
+//! one transaction (`engine.rs`).
+//!
+//! Invariants: a job is stored before its submit is answered; it has one attempt at a time, and only the worker
+//! of that attempt can finish it. So a job completes once. It may *run* twice, if a worker that counts as lost
+//! still works on it.
+
+mod board;
+mod crew;
+mod engine;
+mod id;
+mod job;
+pub mod limits;
+mod reads;
+pub mod requests;
+mod rows;
+mod service;
+pub mod shell;
+mod sweep;
+pub mod work;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::{KeyValueStore, RequestVisitor};
+use aspen_part::{InvalidSetting, Part, Site};
+use clap::Args;
+
+pub use id::{InvalidName, JobId, JobType, Tag};
+pub use job::{
+    IfFailed, Job, JobOptions, JobStatus, NewJob, Policy, Priority, Progress, Start, shortened,
+};
+pub use rows::{finished_job, finished_jobs, kept as type_key};
+
+use crate::service::JobService;
+
+/// How long a node keeps finished jobs. The settings of the leader count.
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+pub struct Settings {
+    /// How long completed and cancelled jobs are kept, with their results and logs.
+    #[arg(long, env = "ASPEN_JOB_RETENTION", value_name = "TIME", default_value = "1day")]
+    #[arg(value_parser = humantime::parse_duration)]
+    pub job_retention: Duration,
+    /// How long failed jobs are kept, so that you can retry them.
+    #[arg(long, env = "ASPEN_FAILED_JOB_RETENTION", value_name = "TIME", default_value = "30days")]
+    #[arg(value_parser = humantime::parse_duration)]
+    pub failed_job_retention: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let day = Duration::from_secs(86_400);
+        Self { job_retention: day, failed_job_retention: 30 * day }
+    }
+}
+
+/// Jobs as a part of a node.
+pub fn part<S: KeyValueStore + Clone>(
+    site: &Site<S>,
+    settings: Settings,
+) -> Result<Part, InvalidSetting> {
+    let service = Arc::new(JobService::new(site.clone()));
+    let part = Part { services: vec![service.clone()], ..Part::default() };
+    Ok(part.work(async move {
+        let lead = async |_| {
+            tokio::join!(service.engine.run(&service.site), sweep::run(&service, &settings));
+        };
+        service.site.while_leading(lead).await;
+    }))
+}
+
+/// Visits every request of the crate, so that tests and fuzzing forget none.
+pub fn each_request(visitor: &mut impl RequestVisitor) {
+    requests::each_request(visitor);
+    work::each_request(visitor);
+}

@@ -1,0 +1,72 @@
+//! Limits of jobs and workers.
+
+use core::time::Duration;
+
+use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_VALUE_BYTES};
+use net_types::limits::MAX_COMMAND_BYTES;
+
+/// Unfinished jobs of a cluster. The leader has them in memory, about 600 bytes each, and reads them all when
+/// it begins to lead.
+pub const MAX_OPEN_JOBS: usize = 500_000;
+/// Unfinished jobs of one type, so that one backlog leaves room for the other types.
+pub const MAX_OPEN_JOBS_OF_TYPE: u64 = 250_000;
+/// Bytes of the rows of unfinished jobs, without their data, above which no job is submitted.
+pub const MAX_OPEN_JOB_BYTES: usize = 256 << 20;
+/// Types that have jobs; about 200 bytes each.
+pub const MAX_JOB_TYPES: usize = 1_000;
+/// Further types for hooks and commands, so that submitters of other jobs cannot crowd them out.
+pub const RESERVED_JOB_TYPES: usize = 200;
+/// Bytes of the name of a type, and of a tag.
+pub const MAX_JOB_NAME_BYTES: usize = 80;
+/// Tags of a job.
+pub const MAX_JOB_TAGS: usize = 8;
+/// Bytes of an idempotency key, and of an order key.
+pub const MAX_JOB_KEY_BYTES: usize = 256;
+/// Bytes of a job's data, its file and its result in the store. `aspen-worker` stores larger ones as blobs.
+pub const MAX_JOB_VALUE_BYTES: usize = MAX_VALUE_BYTES;
+/// Bytes of an error, of a message about progress, and of the reason for a cancellation.
+pub const MAX_JOB_TEXT_BYTES: usize = 1 << 10;
+/// Jobs of one request that submits or takes them.
+pub const MAX_JOBS_PER_REQUEST: usize = 64;
+/// Bytes of the data and files of such a request.
+pub const MAX_JOB_REQUEST_BYTES: usize = 4 << 20;
+/// Jobs that the jobs of one request wait for.
+pub const MAX_JOB_DEPENDENCIES: usize = 100;
+/// Lost workers after which a job fails: it probably kills them.
+pub const MAX_JOB_CRASHES: u32 = 3;
+/// Bytes of one row of a job's log. The last, unfinished page is written again with each report.
+pub const JOB_LOG_PAGE_BYTES: usize = 8 << 10;
+/// Pages of a job's log that are kept, the newest ones: 4 MiB.
+pub const MAX_JOB_LOG_PAGES: u64 = 512;
+/// Bytes of a log in one request or answer.
+pub const MAX_JOB_LOG_PART_BYTES: usize = 256 << 10;
+/// Jobs of one page of a list.
+pub const MAX_LISTED_JOBS: usize = 500;
+/// Rows of each status that one page of a list looks at; about 10 ms of work.
+pub const MAX_SEARCHED_JOBS: u32 = 1_000;
+/// Workers that the leader knows; about 500 bytes each, and 60 more for each type.
+pub const MAX_WORKERS: usize = 10_000;
+/// Types that one worker takes.
+pub const MAX_WORKER_TYPES: usize = 128;
+/// Jobs that one worker runs at the same time.
+pub const MAX_WORKER_SLOTS: usize = 1_000;
+/// Bytes of the name of a worker.
+pub const MAX_WORKER_NAME_BYTES: usize = 128;
+/// Shortest time without a heartbeat after which a worker loses its jobs.
+pub const MIN_JOB_LEASE: Duration = Duration::from_secs(1);
+/// Longest such time.
+pub const MAX_JOB_LEASE: Duration = Duration::from_secs(3_600);
+/// Longest wait of a request about jobs. The caller then asks again.
+pub const MAX_JOB_WAIT: Duration = Duration::from_secs(20);
+/// Requests that wait for the leader's next transaction. Their bytes count against the limits of the node's
+/// server.
+pub const MAX_WAITING_JOB_REQUESTS: usize = 16_384;
+/// Rows of one transaction before no further request is added. One request changes at most 520.
+pub const MAX_JOB_TURN_ROWS: usize = 400;
+/// Bytes of these rows before no further request is added.
+pub const MAX_JOB_TURN_BYTES: usize = 2 << 20;
+/// Bytes that one transaction deletes before no further request is added. One request deletes at most 8 MiB.
+pub const MAX_JOB_TURN_FREED_BYTES: u64 = 16 << 20;
+
+const _: () = assert!(MAX_JOB_TURN_ROWS + MAX_JOB_LOG_PAGES as usize + 16 <= MAX_BATCH_OPERATIONS);
+const _: () = assert!(MAX_JOB_TURN_BYTES + MAX_JOB_REQUEST_BYTES + (1 << 20) < MAX_COMMAND_BYTES);

@@ -1,0 +1,249 @@
+//! What users ask about jobs. The leader answers.
+
+use aspen_api::cluster::Done;
+use aspen_api::kv::Consistency;
+use aspen_api::{Action, Kind, Needs, Over, Revision, Right, choice, family, numbers};
+use aspen_api::{record, request};
+use bytes::Bytes;
+
+use crate::limits::{
+    MAX_JOB_LOG_PART_BYTES, MAX_JOB_TEXT_BYTES, MAX_JOB_TYPES, MAX_JOB_VALUE_BYTES,
+    MAX_JOBS_PER_REQUEST, MAX_LISTED_JOBS, MAX_WORKER_NAME_BYTES, MAX_WORKER_TYPES, MAX_WORKERS,
+};
+use crate::{Job, JobId, JobStatus, JobType, NewJob, Tag};
+
+numbers! {
+    /// What a submit did.
+    pub enum Admission {
+        /// It created the job.
+        Created = 0 as "created",
+        /// The job has the idempotency key and existed already.
+        Duplicate = 1 as "duplicate",
+        /// The job has the order key and is unfinished, so no other one was created.
+        Skipped = 2 as "skipped",
+    }
+}
+
+choice! {
+    /// What [`GetJob`] waits for.
+    pub enum Until {
+        /// Any change after an earlier answer.
+        Changed {
+            /// The revision of that answer.
+            revision: Revision,
+        } = 0,
+        /// The end of the job.
+        Finished {} = 1,
+    }
+}
+
+record! {
+    /// The answer about one submitted job.
+    pub struct Admitted {
+        /// The new job, or the job that stands for it.
+        pub id: JobId,
+        /// Which of the two.
+        pub admission: Admission,
+    }
+
+    /// The answer to [`SubmitJobs`].
+    pub struct Submitted {
+        /// One element for each job, in the same order.
+        pub jobs: Vec<Admitted> [MAX_JOBS_PER_REQUEST],
+    }
+
+    /// The answer to [`GetJob`].
+    pub struct JobDetails {
+        /// The job.
+        pub job: Job,
+        /// Its input, if that was asked for. A completed job has none any more.
+        pub data: Bytes [MAX_JOB_VALUE_BYTES],
+        /// What it returned, or empty.
+        pub result: Bytes [MAX_JOB_VALUE_BYTES],
+        /// The revision of its last change.
+        pub revision: Revision,
+    }
+
+    /// One page of jobs, the newest first. It may be empty although more jobs follow.
+    pub struct JobPage {
+        /// The jobs.
+        pub jobs: Vec<Job> [MAX_LISTED_JOBS],
+        /// The next page has jobs with numbers below this; absent on the last page.
+        pub before: Option<u64>,
+    }
+
+    /// The answer to [`ReadJobLog`].
+    pub struct JobLog {
+        /// The place of the first byte. It is above the place that was asked for if older bytes were dropped.
+        pub from: u64,
+        /// What the job has logged there.
+        pub bytes: Bytes [MAX_JOB_LOG_PART_BYTES],
+        /// The job. The log is complete once the job is finished and `log_bytes` are read.
+        pub job: Job,
+    }
+
+    /// The jobs of one type that the cluster keeps.
+    pub struct TypeCounts {
+        /// The type.
+        pub job_type: JobType,
+        /// Jobs for each [`JobStatus`], by its number.
+        pub counts: Vec<u64> [JobStatus::ALL.len()],
+    }
+
+    /// A worker that the leader has heard of within the last minute.
+    pub struct WorkerInfo {
+        /// What it calls itself, such as its machine and process.
+        pub name: String [MAX_WORKER_NAME_BYTES],
+        /// The types that it takes.
+        pub types: Vec<JobType> [MAX_WORKER_TYPES],
+        /// Jobs that it can run at the same time.
+        pub slots: u32,
+        /// Jobs that it runs.
+        pub running: u32,
+    }
+
+    /// The answer to [`GetJobStats`].
+    pub struct JobStats {
+        /// The types, by name.
+        pub types: Vec<TypeCounts> [MAX_JOB_TYPES + crate::limits::RESERVED_JOB_TYPES],
+        /// The workers, by name.
+        pub workers: Vec<WorkerInfo> [MAX_WORKERS],
+    }
+}
+
+impl TypeCounts {
+    /// The jobs with a status.
+    pub fn of(&self, status: JobStatus) -> u64 {
+        self.counts.get(status as usize).copied().unwrap_or(0)
+    }
+}
+
+/// The right to submit, read and change the jobs of a type.
+pub fn right(job_type: &JobType) -> Right<'_> {
+    Right { action: Action::Write, over: Over::Jobs(job_type.as_str()) }
+}
+
+fn needs(id: &JobId) -> Needs<'_> {
+    Needs::Rights(vec![right(&id.job_type)])
+}
+
+const READ: Kind = Kind::Read(Consistency::Linearizable);
+
+request! {
+    /// Stores jobs, all or none, and numbers them in their order.
+    ///
+    /// `RATE_LIMITED` if the cluster has as many unfinished jobs as it may; `NOT_FOUND` if a job waits for a
+    /// job that does not exist; `TOO_LARGE` above 4 MiB of data and files.
+    pub struct SubmitJobs {
+        /// The jobs.
+        pub jobs: Vec<NewJob> [MAX_JOBS_PER_REQUEST],
+    }
+    number: family::JOB, 0;
+    reply: Submitted;
+    kind: |_| Kind::Write;
+    needs: |submit| {
+        let awaited = submit.jobs.iter().flat_map(|job| &job.after).map(|id| &id.job_type);
+        let types = submit.jobs.iter().map(|job| &job.job_type).chain(awaited);
+        Needs::Rights(types.map(right).collect())
+    };
+
+    /// Reads a job, and waits for it if asked to. `NOT_FOUND` if it is not kept.
+    pub struct GetJob {
+        /// The job.
+        pub id: JobId,
+        /// Whether the answer has its input.
+        pub should_include_data: bool,
+        /// What to wait for.
+        pub until: Until,
+        /// How long, at most 20 seconds. The answer then has the job as it is.
+        pub wait_ms: u64,
+    }
+    number: family::JOB, 1;
+    reply: JobDetails;
+    kind: |_| READ;
+    needs: |get| needs(&get.id);
+    waits: |get| get.wait_ms;
+
+    /// Lists the jobs that the caller may see, the newest first.
+    #[derive(Default)]
+    pub struct ListJobs {
+        /// Only jobs with this status.
+        pub status: Option<JobStatus>,
+        /// Only jobs of this type.
+        pub job_type: Option<JobType>,
+        /// Only jobs with this tag.
+        pub tag: Option<Tag>,
+        /// Only jobs with numbers below this.
+        pub before: Option<u64>,
+        /// Jobs of the page; absent is 500, the most.
+        pub limit: Option<u32>,
+    }
+    number: family::JOB, 2;
+    reply: JobPage;
+    kind: |_| READ;
+    needs: |_| Needs::right(Action::Read, Over::JobTypes);
+    next: |list, page| page.before.map(|before| Self { before: Some(before), ..list.clone() });
+
+    /// Reads what the attempts of a job have logged. The newest 4 MiB are kept.
+    pub struct ReadJobLog {
+        /// The job.
+        pub id: JobId,
+        /// The place of the first byte, from 0.
+        pub from: u64,
+        /// How long to wait if the job is unfinished and has logged nothing there, at most 20 seconds.
+        pub wait_ms: u64,
+    }
+    number: family::JOB, 3;
+    reply: JobLog;
+    kind: |_| READ;
+    needs: |read| needs(&read.id);
+    waits: |read| read.wait_ms;
+
+    /// Cancels a job. A job that runs is cancelled once its worker has stopped it, or completes if that was too
+    /// late. `CONFLICT` if it has completed or failed.
+    pub struct CancelJob {
+        /// The job.
+        pub id: JobId,
+        /// Why, for people.
+        pub reason: Option<String> [MAX_JOB_TEXT_BYTES],
+    }
+    number: family::JOB, 4;
+    reply: Job;
+    kind: |_| Kind::Write;
+    needs: |cancel| needs(&cancel.id);
+
+    /// Gives a failed or cancelled job all its attempts again. A job that waits for its time starts now.
+    /// `CONFLICT` for other jobs.
+    pub struct RetryJob {
+        /// The job.
+        pub id: JobId,
+    }
+    number: family::JOB, 5;
+    reply: Job;
+    kind: |_| Kind::Write;
+    needs: |retry| needs(&retry.id);
+
+    /// Removes a finished job with its result, its log and its idempotency key. `CONFLICT` if it is unfinished.
+    pub struct RemoveJob {
+        /// The job.
+        pub id: JobId,
+    }
+    number: family::JOB, 6;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |remove| needs(&remove.id);
+
+    /// Counts jobs and lists workers, of the types that the caller may see.
+    pub struct GetJobStats {}
+    number: family::JOB, 7;
+    reply: JobStats;
+    kind: |_| READ;
+    needs: |_| Needs::right(Action::Read, Over::JobTypes);
+}
+
+impl GetJob {
+    /// Reads a job as it is now, without its input.
+    pub fn now(id: JobId) -> Self {
+        Self { id, should_include_data: false, until: Until::Finished {}, wait_ms: 0 }
+    }
+}

@@ -1,0 +1,244 @@
+//! The rows of jobs in the store. `N` is the number of a job, as 16 hexadecimal digits.
+//!
+//! ```text
+//! _sys:job/head                          the next number; every transaction compares and writes it
+//! _sys:job/open/N                        an unfinished job (Row)
+//! _sys:job/done/STATUS/N                 a completed, failed or cancelled job (Row)
+//! _sys:job/{data,file,result}/N          its values, unless they are empty
+//! _sys:job/log/N/PAGE                    full pages of its log; the last page is in its Row
+//! _sys:job/key/TYPE KEY                  the number of the job with an idempotency key
+//! _sys:job/type/TYPE                     counts of its finished jobs (Kept), while the type has any job
+//! _sys:job/request/ID                    the answer to a request that may be repeated, for 15 minutes
+//! ```
+//!
+//! Values have rows of their own, so that the leader does not keep them in memory, and so that the sweep of
+//! blobs finds the references of large values.
+
+use std::collections::BTreeMap;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{Change, Lifetime, WriteOperation};
+use aspen_api::{Key, KeyRange, Prefix, RequestId, record};
+use bytes::Bytes;
+
+use crate::limits::{
+    JOB_LOG_PAGE_BYTES, MAX_JOB_DEPENDENCIES, MAX_JOB_LOG_PAGES, MAX_JOB_TURN_BYTES,
+    MAX_JOB_TURN_FREED_BYTES, MAX_JOB_TURN_ROWS,
+};
+use crate::{Job, JobStatus, JobType, Policy};
+
+record! {
+    /// The attempt that runs.
+    pub struct Hold {
+        /// The id of its worker.
+        pub worker: u64,
+        /// The worker's request that got it.
+        pub round: u64,
+        /// Time without a heartbeat after which the worker counts as lost.
+        pub lease_ms: u64,
+        /// The policy of the job and of the worker together.
+        pub policy: Policy,
+        /// Bytes of the job's log before this attempt.
+        pub log_start: u64,
+        /// When the attempt is over whatever its worker says: after its timeout or its cancellation.
+        pub ends_ms: Option<u64>,
+    }
+
+    /// A job as it is stored.
+    pub struct Row {
+        /// What users see.
+        pub job: Job,
+        /// The numbers of the jobs that it still waits for.
+        pub awaited: Vec<u64> [MAX_JOB_DEPENDENCIES],
+        /// The attempt that runs.
+        pub hold: Option<Hold>,
+        /// The last attempt that its own worker has finished.
+        pub finished_attempt: u32,
+        /// Bytes of its data.
+        pub data_bytes: u32,
+        /// Bytes of its file.
+        pub file_bytes: u32,
+        /// Bytes of its result.
+        pub result_bytes: u32,
+        /// The last page of its log.
+        pub log_tail: Bytes [JOB_LOG_PAGE_BYTES],
+    }
+
+    /// The finished jobs of a type that are kept.
+    #[derive(Default)]
+    pub struct Kept {
+        /// Completed ones.
+        pub completed: u64,
+        /// Failed ones.
+        pub failed: u64,
+        /// Cancelled ones.
+        pub cancelled: u64,
+    }
+}
+
+impl Row {
+    /// The full pages of the log that are kept.
+    pub(crate) fn log_pages(&self) -> std::ops::Range<u64> {
+        let end = self.job.log_bytes / JOB_LOG_PAGE_BYTES as u64;
+        end.saturating_sub(MAX_JOB_LOG_PAGES)..end
+    }
+}
+
+/// A value of a job.
+#[derive(Clone, Copy)]
+pub(crate) enum Value {
+    Data,
+    File,
+    Result,
+}
+
+fn key(name: std::fmt::Arguments<'_>) -> Key {
+    Key::new(format!("_sys:job/{name}")).expect("names of jobs are far shorter than keys")
+}
+
+fn prefix(name: &str) -> KeyRange {
+    Prefix::new(format!("_sys:job/{name}")).expect("shorter than a key").into()
+}
+
+pub(crate) fn head() -> Key {
+    key(format_args!("head"))
+}
+
+/// The folder of jobs with a status.
+fn folder(status: JobStatus) -> &'static str {
+    match status {
+        JobStatus::Completed => "done/completed/",
+        JobStatus::Failed => "done/failed/",
+        JobStatus::Cancelled => "done/cancelled/",
+        JobStatus::Pending
+        | JobStatus::Scheduled
+        | JobStatus::Waiting
+        | JobStatus::Running
+        | JobStatus::Retrying => "open/",
+    }
+}
+
+/// One status for each folder.
+pub(crate) const FOLDERS: [JobStatus; 4] =
+    [JobStatus::Pending, JobStatus::Completed, JobStatus::Failed, JobStatus::Cancelled];
+
+pub(crate) fn job(status: JobStatus, number: u64) -> Key {
+    key(format_args!("{}{number:016x}", folder(status)))
+}
+
+/// Where a job is if it is finished.
+pub(crate) fn finished(number: u64) -> [Key; 3] {
+    JobStatus::FINAL.map(|status| job(status, number))
+}
+
+/// The jobs in the folder of a status, with numbers in a range.
+pub(crate) fn jobs(status: JobStatus, numbers: std::ops::Range<u64>) -> KeyRange {
+    let bytes = |number| Bytes::copy_from_slice(job(status, number).as_bytes());
+    KeyRange::new(bytes(numbers.start), Some(bytes(numbers.end))).expect("made of keys")
+}
+
+pub(crate) fn value(value: Value, number: u64) -> Key {
+    let folder = match value {
+        Value::Data => "data",
+        Value::File => "file",
+        Value::Result => "result",
+    };
+    key(format_args!("{folder}/{number:016x}"))
+}
+
+pub(crate) fn log_page(number: u64, page: u64) -> Key {
+    key(format_args!("log/{number:016x}/{page:016x}"))
+}
+
+pub(crate) fn idempotency(job_type: &JobType, text: &str) -> Key {
+    key(format_args!("key/{job_type} {text}"))
+}
+
+/// The key that exists exactly while the cluster keeps jobs of a type.
+pub fn kept(job_type: &JobType) -> Key {
+    key(format_args!("type/{job_type}"))
+}
+
+pub(crate) fn all_kept() -> KeyRange {
+    prefix("type/")
+}
+
+/// The type that a key of [`all_kept`] is about.
+pub(crate) fn type_of(key: &Key) -> Option<JobType> {
+    key.as_text()?.strip_prefix("_sys:job/type/")?.parse().ok()
+}
+
+pub(crate) fn request(id: RequestId) -> Key {
+    key(format_args!("request/{:032x}{:x}", u128::from_be_bytes(id.client.0), id.counter))
+}
+
+/// The keys whose changes tell of jobs that finish. See [`finished_job`].
+pub fn finished_jobs() -> KeyRange {
+    prefix("done/")
+}
+
+/// The job that has finished with a change of the store, if the change is such.
+pub fn finished_job(change: &Change) -> Option<Job> {
+    let item = change.item.as_ref().filter(|_| finished_jobs().contains(change.key.as_bytes()))?;
+    Row::from_newer(item.value.clone()).ok().map(|row| row.job)
+}
+
+/// The rows of one transaction: those that were read for it, and those that it changes.
+#[derive(Default)]
+pub(crate) struct Draft {
+    read: BTreeMap<Key, Bytes>,
+    changed: BTreeMap<Key, Option<(Bytes, Lifetime)>>,
+    new_bytes: usize,
+    freed_bytes: u64,
+}
+
+impl Draft {
+    /// Begins with the rows that were found.
+    pub(crate) fn new(read: BTreeMap<Key, Bytes>) -> Self {
+        Self { read, ..Self::default() }
+    }
+
+    /// A row that was read for this transaction, or that it has written.
+    pub(crate) fn get<T: Wire>(&self, key: &Key) -> Option<T> {
+        let value = match self.changed.get(key) {
+            Some(changed) => &changed.as_ref()?.0,
+            None => self.read.get(key)?,
+        };
+        T::from_newer(value.clone()).ok()
+    }
+
+    /// A finished job whose keys were read.
+    pub(crate) fn finished(&self, number: u64) -> Option<Row> {
+        finished(number).iter().find_map(|key| self.get(key))
+    }
+
+    pub(crate) fn set(&mut self, key: Key, value: Bytes) {
+        self.set_with_lifetime(key, value, Lifetime::Forever {});
+    }
+
+    pub(crate) fn set_with_lifetime(&mut self, key: Key, value: Bytes, lifetime: Lifetime) {
+        self.new_bytes += key.as_bytes().len() + value.len();
+        self.changed.insert(key, Some((value, lifetime)));
+    }
+
+    /// Deletes a row with about so many bytes.
+    pub(crate) fn delete(&mut self, key: Key, bytes: u64) {
+        self.freed_bytes += bytes;
+        self.changed.insert(key, None);
+    }
+
+    /// Whether the transaction has room for a further request.
+    pub(crate) fn has_room(&self) -> bool {
+        self.changed.len() < MAX_JOB_TURN_ROWS
+            && self.new_bytes < MAX_JOB_TURN_BYTES
+            && self.freed_bytes < MAX_JOB_TURN_FREED_BYTES
+    }
+
+    pub(crate) fn into_operations(self) -> Vec<WriteOperation> {
+        let operation = |(key, change)| match change {
+            Some((value, lifetime)) => WriteOperation::Set { key, value, lifetime },
+            None => WriteOperation::Delete { key },
+        };
+        self.changed.into_iter().map(operation).collect()
+    }
+}

@@ -1,0 +1,283 @@
+//! The service: which request means what.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use aspen_api::cluster::Done;
+use aspen_api::codec::Wire;
+use aspen_api::kv::Lifetime;
+use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, family};
+use aspen_part::Site;
+use bytes::Bytes;
+use net_types::lock;
+use prometheus::core::Collector;
+use tokio::sync::oneshot;
+
+use crate::board::{Board, Taken};
+use crate::engine::{Engine, interrupted};
+use crate::limits::{
+    MAX_JOB_DEPENDENCIES, MAX_JOB_LEASE, MAX_JOB_REQUEST_BYTES, MAX_WORKER_SLOTS, MIN_JOB_LEASE,
+};
+use crate::requests::{
+    CancelJob, GetJob, GetJobStats, JobDetails, JobLog, JobPage, JobStats, ListJobs, ReadJobLog,
+    RemoveJob, RetryJob, SubmitJobs, Submitted,
+};
+use crate::rows::{self, Value};
+use crate::work::{
+    Assignment, Assignments, FinishJob, KeepJobs, Receipt, ReportJob, Stops, TakeJobs, WorkerSpec,
+};
+use crate::{Job, JobId, JobStatus, reads};
+
+/// Time for which the answer to a request is kept, in case the request is repeated.
+const KEEP_ANSWER_MS: u64 = 15 * 60_000;
+
+/// Jobs over the store of a node.
+pub(crate) struct JobService<S> {
+    pub(crate) site: Site<S>,
+    pub(crate) engine: Arc<Engine>,
+}
+
+type Answer<T> = Result<T, ApiError>;
+
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
+}
+
+fn check(worker: &WorkerSpec) -> Answer<()> {
+    let leases = MIN_JOB_LEASE.as_millis()..=MAX_JOB_LEASE.as_millis();
+    if !leases.contains(&worker.lease_ms.into()) {
+        return Err(invalid("the lease of a worker lasts from one second to one hour"));
+    }
+    if worker.offers.is_empty() || !(1..=MAX_WORKER_SLOTS).contains(&(worker.slots as usize)) {
+        return Err(invalid(format!("a worker needs a type, and 1 to {MAX_WORKER_SLOTS} slots")));
+    }
+    match worker.name.contains(char::is_control) {
+        true => Err(invalid("the name of a worker has no control characters")),
+        false => Ok(()),
+    }
+}
+
+/// A client repeats a read only after an error that says so.
+fn repeatable(error: ApiError) -> ApiError {
+    match error.code == ErrorCode::Timeout {
+        true => ApiError::new(ErrorCode::ServiceUnavailable, error.message),
+        false => error,
+    }
+}
+
+impl<S: KeyValueStore> JobService<S> {
+    pub(crate) fn new(site: Site<S>) -> Self {
+        Self { site, engine: Arc::default() }
+    }
+
+    /// Applies a change once, however often the caller repeats its request.
+    async fn once<T: Wire + Send + Sync + 'static>(
+        &self,
+        caller: &Caller,
+        mut reads: Vec<Key>,
+        change: impl FnOnce(&mut Board) -> Answer<T> + Send + Sync + 'static,
+    ) -> Answer<T> {
+        let key = caller.request_id.map(rows::request);
+        reads.extend(key.clone());
+        let apply = move |board: &mut Board, _: &mut _| {
+            let Some(key) = key else { return change(board) };
+            if let Some(first) = board.draft.get(&key) {
+                return Ok(first);
+            }
+            let answer = change(board)?;
+            let lifetime = Lifetime::Ttl { ttl_ms: KEEP_ANSWER_MS };
+            board.draft.set_with_lifetime(key, answer.to_bytes(), lifetime);
+            Ok(answer)
+        };
+        self.engine.ask(reads, apply).await
+    }
+
+    async fn submit(self: Arc<Self>, caller: Caller, submit: SubmitJobs) -> Answer<Submitted> {
+        let jobs = submit.jobs;
+        let bytes: usize = jobs.iter().map(|job| job.data.len() + job.file.len()).sum();
+        let awaited: Vec<&JobId> = jobs.iter().flat_map(|job| &job.after).collect();
+        if bytes > MAX_JOB_REQUEST_BYTES || awaited.len() > MAX_JOB_DEPENDENCIES {
+            let text = format!(
+                "one request submits at most {MAX_JOB_REQUEST_BYTES} bytes and {MAX_JOB_DEPENDENCIES} \
+                 dependencies; send fewer jobs at once"
+            );
+            return Err(ApiError::new(ErrorCode::TooLarge, text));
+        }
+        let keys = jobs.iter().flat_map(|job| [&job.idempotency_key, &job.options.order_key]);
+        // Most likely an unset variable, which would make all jobs the same.
+        if keys.flatten().any(String::is_empty) {
+            return Err(invalid("the idempotency key or the order key is empty"));
+        }
+        if !awaited.is_empty() {
+            reads::find_all(&self.site.store, &awaited).await?;
+        }
+        let keys = jobs.iter().filter_map(|job| {
+            Some(rows::idempotency(&job.job_type, job.idempotency_key.as_ref()?))
+        });
+        let keys = keys.collect();
+        let room = self.site.member.ensure_room();
+        self.once(&caller, keys, |board| {
+            Ok(Submitted { jobs: room.and_then(|()| board.submit(jobs))? })
+        })
+        .await
+    }
+
+    async fn get(self: Arc<Self>, _: Caller, get: GetJob) -> Answer<JobDetails> {
+        reads::get(&self.site.store, get, || self.site.member.wall_ms()).await
+    }
+
+    async fn list(self: Arc<Self>, caller: Caller, list: ListJobs) -> Answer<JobPage> {
+        reads::list(&self.site.store, &caller, list, self.site.member.wall_ms()).await
+    }
+
+    async fn log(self: Arc<Self>, _: Caller, read: ReadJobLog) -> Answer<JobLog> {
+        reads::log(&self.site.store, read, || self.site.member.wall_ms()).await
+    }
+
+    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> Answer<Job> {
+        let reads = rows::finished(cancel.id.number).into();
+        self.once(&caller, reads, move |board| board.cancel(&cancel.id, cancel.reason)).await
+    }
+
+    async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> Answer<Job> {
+        let after = reads::find(&self.site.store, &id, 0, |_| true).await?.row.job.after;
+        let reads = after.iter().chain([&id]).flat_map(|id| rows::finished(id.number)).collect();
+        self.once(&caller, reads, move |board| board.retry(&id)).await
+    }
+
+    async fn remove(self: Arc<Self>, caller: Caller, RemoveJob { id }: RemoveJob) -> Answer<Done> {
+        let reads = rows::finished(id.number).into();
+        self.once(&caller, reads, move |board| board.remove(&id, u64::MAX).map(|()| Done {})).await
+    }
+
+    async fn stats(self: Arc<Self>, caller: Caller, _: GetJobStats) -> Answer<JobStats> {
+        let stats = self.engine.ask(Vec::new(), |board, crew| {
+            Ok(JobStats { types: board.counts().collect(), workers: crew.list(board) })
+        });
+        let mut stats = stats.await.map_err(repeatable)?;
+        stats.types.retain(|counts| caller.may_use_jobs(counts.job_type.as_str()));
+        stats.workers.retain_mut(|worker| {
+            worker.types.retain(|job_type| caller.may_use_jobs(job_type.as_str()));
+            !worker.types.is_empty()
+        });
+        Ok(stats)
+    }
+
+    /// Waits for the answer to a worker. Returns nothing once `wait_ms` have passed, unless that is 0. A worker
+    /// that falls silent is forgotten, so that no job goes to a process that was killed.
+    async fn wait<T: Default>(
+        &self,
+        (caller, worker): (&Caller, u64),
+        wait_ms: u64,
+        answer: oneshot::Receiver<Answer<T>>,
+    ) -> Answer<T> {
+        let silence = async {
+            match caller.origin {
+                Origin::Mesh(peer) => self.site.mesh.silence(peer.node_id()).await,
+                Origin::Process | Origin::Door(_) => pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer.unwrap_or_else(|_| Err(interrupted(false))),
+            () = tokio::time::sleep(reads::wait(wait_ms)), if wait_ms > 0 => Ok(T::default()),
+            () = silence => {
+                self.engine.send(Vec::new(), move |_, crew| crew.forget(worker))?;
+                Ok(T::default())
+            }
+        }
+    }
+
+    async fn take(self: Arc<Self>, caller: Caller, take: TakeJobs) -> Answer<Assignments> {
+        check(&take.worker)?;
+        let ((sender, answer), id, wait_ms) = (oneshot::channel(), take.worker.id, take.wait_ms);
+        self.engine.send(Vec::new(), move |board, crew| crew.take(board, take, sender))?;
+        let taken = self.wait((&caller, id), wait_ms, answer).await?;
+        Ok(Assignments { jobs: self.with_values(taken).await? })
+    }
+
+    /// Adds their data and files to jobs.
+    async fn with_values(&self, taken: Vec<Taken>) -> Answer<Vec<Assignment>> {
+        let keys = taken.iter().flat_map(|taken| {
+            let key = |value| rows::value(value, taken.job.id.number);
+            [taken.has_data.then(|| key(Value::Data)), taken.has_file.then(|| key(Value::File))]
+        });
+        let mut values = reads::values(&self.site.store, keys.flatten().collect(), None).await?;
+        values.reverse();
+        // A value is missing if this node has ceased to lead. The worker must not run the job without it.
+        let mut next = |has_value: bool| match has_value {
+            true => values.pop().flatten().ok_or_else(|| interrupted(false)),
+            false => Ok(Bytes::new()),
+        };
+        let assign = |Taken { job, policy, has_data, has_file }| {
+            Ok(Assignment { job, data: next(has_data)?, file: next(has_file)?, policy })
+        };
+        taken.into_iter().map(assign).collect()
+    }
+
+    async fn keep(self: Arc<Self>, caller: Caller, keep: KeepJobs) -> Answer<Stops> {
+        check(&keep.worker)?;
+        let ((sender, answer), id, wait_ms) = (oneshot::channel(), keep.worker.id, keep.wait_ms);
+        self.engine.send(Vec::new(), move |board, crew| crew.keep(board, keep, sender))?;
+        Ok(Stops { stops: self.wait((&caller, id), wait_ms, answer).await.map_err(repeatable)? })
+    }
+
+    async fn report(self: Arc<Self>, _: Caller, report: ReportJob) -> Answer<Receipt> {
+        self.site.member.ensure_room()?;
+        let is_accepted = self.engine.ask(Vec::new(), |board, _| board.report(report)).await?;
+        Ok(Receipt { is_accepted })
+    }
+
+    async fn finish(self: Arc<Self>, _: Caller, finish: FinishJob) -> Answer<Receipt> {
+        let attempt = finish.attempt.clone();
+        if self.engine.ask(Vec::new(), |board, _| Ok(board.finish(finish))).await? {
+            return Ok(Receipt { is_accepted: true });
+        }
+        // The request may be a repetition.
+        match reads::find(&self.site.store, &attempt.id, 0, |_| true).await {
+            Ok(found) => Ok(Receipt { is_accepted: found.row.finished_attempt == attempt.number }),
+            Err(error) if error.code == ErrorCode::NotFound => Ok(Receipt { is_accepted: false }),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl<S: KeyValueStore> Service for JobService<S> {
+    fn family(&self) -> Family {
+        Family { number: family::JOB, name: "jobs", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self, Self::submit)
+            .on(&self, Self::get)
+            .on(&self, Self::list)
+            .on(&self, Self::log)
+            .on(&self, Self::cancel)
+            .on(&self, Self::retry)
+            .on(&self, Self::remove)
+            .on(&self, Self::stats)
+            .on(&self, Self::take)
+            .on(&self, Self::keep)
+            .on(&self, Self::report)
+            .on(&self, Self::finish)
+    }
+
+    fn collectors(&self) -> Vec<Box<dyn Collector>> {
+        let engine = self.engine.clone();
+        vec![net_metrics::collector("aspen_jobs", move |families| {
+            let counts = lock(&engine.counts);
+            for status in JobStatus::ALL.iter().filter(|_| engine.is_running()) {
+                let name = format!("aspen_jobs_{}", status.name());
+                let rows = counts.iter().map(|of| (of.job_type.to_string(), of.of(*status) as f64));
+                families.gauges(
+                    &name,
+                    "Jobs with this status. Only the leader reports them.",
+                    "type",
+                    rows,
+                );
+            }
+        })]
+    }
+}

@@ -1,0 +1,445 @@
+//! Hooks with real nodes, the command line and a receiver of webhooks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use aspen_api::KeyValueStore;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::cli::Cli;
+use crate::cluster::{join_with, start};
+use crate::process::{Node, client, ticket, until};
+use crate::tokens::{guarded, issued, key_file};
+
+const ALLOW: [&str; 2] = ["--webhook-allow", "loopback"];
+
+/// A request that the receiver has got.
+#[derive(Clone)]
+struct Received {
+    path: String,
+    headers: BTreeMap<String, String>,
+    body: String,
+    status: u16,
+}
+
+#[derive(Default)]
+struct Inbox {
+    requests: Vec<Received>,
+    /// Requests with this text get the status 500.
+    refused: Option<&'static str>,
+    /// Requests to `/hang`, which get no answer.
+    hanging: Vec<TcpStream>,
+}
+
+/// A web server that keeps what it gets.
+struct Receiver {
+    address: String,
+    inbox: Arc<Mutex<Inbox>>,
+}
+
+fn receive(mut stream: TcpStream, inbox: &Mutex<Inbox>) -> Option<()> {
+    let mut reader = BufReader::new(&stream);
+    let mut lines = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let path = lines.next()?.split(' ').nth(1)?.to_owned();
+    let header =
+        |line: String| line.split_once(": ").map(|(name, text)| (name.into(), text.into()));
+    let headers: BTreeMap<String, String> = lines.filter_map(header).collect();
+    let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
+    reader.read_exact(&mut body).ok()?;
+    let (body, mut inbox) = (String::from_utf8(body).unwrap(), inbox.lock().unwrap());
+    if path == "/hang" {
+        inbox.hanging.push(stream);
+        return None;
+    }
+    let status = if inbox.refused.is_some_and(|text| body.contains(text)) { 500 } else { 204 };
+    inbox.requests.push(Received { path, headers, body, status });
+    write!(stream, "HTTP/1.1 {status} Done\r\n\r\n").ok()
+}
+
+impl Receiver {
+    fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, inbox) = (listener.local_addr().unwrap().to_string(), Arc::default());
+        let shared = Arc::clone(&inbox);
+        std::thread::spawn(move || {
+            for stream in listener.incoming().map_while(Result::ok) {
+                receive(stream, &shared);
+            }
+        });
+        Self { address, inbox }
+    }
+
+    /// Adds a hook whose path is its name. Returns its secret.
+    fn hook(&self, cli: &Cli, name: &str, options: &[&str]) -> String {
+        let url = format!("http://{}/{name}", self.address);
+        let added = cli.json(&[&["hook", "add", name, "--url", &url], options].concat()).json();
+        added["secret"].as_str().unwrap().to_owned()
+    }
+
+    fn refuse(&self, text: Option<&'static str>) {
+        self.inbox.lock().unwrap().refused = text;
+    }
+
+    fn requests(&self, name: &str, status: u16) -> Vec<Received> {
+        let inbox = self.inbox.lock().unwrap();
+        let is_wanted =
+            |request: &&Received| request.path[1..] == *name && request.status == status;
+        inbox.requests.iter().filter(is_wanted).cloned().collect()
+    }
+
+    /// Waits for so many different events of a hook, and returns all in the order of their first arrival.
+    fn events(&self, name: &str, count: usize) -> Vec<Value> {
+        until(&format!("{count} events of {name}"), || {
+            let (mut requests, mut ids) = (self.requests(name, 204), BTreeSet::new());
+            requests.retain(|request| ids.insert(request.headers["webhook-id"].clone()));
+            let events =
+                requests.iter().map(|request| serde_json::from_str(&request.body).unwrap());
+            (requests.len() >= count).then(|| events.collect())
+        })
+    }
+}
+
+/// The types of events, each with one field of its data.
+fn outline(events: &[Value], field: &str) -> Value {
+    events.iter().map(|event| json!([event["type"], event["data"][field]])).collect()
+}
+
+fn run(cli: &Cli, args: &[&str]) -> String {
+    let ran = cli.run(args);
+    assert_eq!(ran.code, 0, "{args:?}: {}", ran.stderr);
+    ran.text().trim().to_owned()
+}
+
+/// Waits until a field of `hook show` has a value.
+fn shown(cli: &Cli, name: &str, field: &str, expected: impl Into<Value>) -> Value {
+    let expected = expected.into();
+    until(&format!("{field} of {name} to be {expected}"), || {
+        Some(cli.json(&["hook", "show", name]).document())
+            .filter(|hook| hook.pointer(field) == Some(&expected))
+    })
+}
+
+/// Checks a signature as the specification describes it.
+fn assert_signed(request: &Received, secret: &str) {
+    let key =
+        data_encoding::BASE64.decode(secret.strip_prefix("whsec_").unwrap().as_bytes()).unwrap();
+    let header = |name: &str| &request.headers[&format!("webhook-{name}")];
+    let signed = format!("{}.{}.{}", header("id"), header("timestamp"), request.body);
+    let tag =
+        ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &key), signed.as_bytes());
+    assert_eq!(*header("signature"), format!("v1,{}", data_encoding::BASE64.encode(tag.as_ref())));
+}
+
+/// The status of the answer to a POST request.
+fn post(url: &str, body: &str) -> u16 {
+    let (address, path) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
+    let (mut stream, length) = (TcpStream::connect(address).unwrap(), body.len());
+    let request = format!(
+        "POST /{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).unwrap();
+    line.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+fn alone(flags: &[&str]) -> (TempDir, Node, Cli, Receiver) {
+    let folder = TempDir::new().unwrap();
+    let node = start(&folder, "1", &[&ALLOW, flags].concat());
+    let cli = Cli::of(&node);
+    (folder, node, cli, Receiver::start())
+}
+
+#[test]
+fn scenario_11_keys_triggers_and_urls_start_a_signed_webhook() {
+    let (_folder, _node, cli, receiver) = alone(&[]);
+    let secret = receiver.hook(&cli, "deploy", &["--on", "kv:app/config/*"]);
+    receiver.hook(&cli, "other", &["--on", "kv:other"]);
+    run(&cli, &["kv", "set", "app/data", "not watched"]);
+    run(&cli, &["kv", "set", "app/config/db", "one"]);
+    run(&cli, &["kv", "delete", "app/config/db"]);
+    let events = receiver.events("deploy", 2);
+    assert_eq!(
+        outline(&events, "value"),
+        json!([["write_committed", "one"], ["delete_committed", null]])
+    );
+    assert_eq!(
+        (&events[0]["data"]["key"], &events[0]["origin"]),
+        (&json!("app/config/db"), &json!("cluster"))
+    );
+
+    let trigger = |args: &[&str]| cli.json(&[&["hook", "trigger"], args].concat());
+    let triggered = trigger(&["write_committed", "--data", r#"{"key": "app/config/x"}"#]).json();
+    assert_eq!(
+        (&triggered["dispatched_count"], &triggered["hooks"][0]["name"]),
+        (&json!(1), &json!("deploy"))
+    );
+    assert_eq!(receiver.events("deploy", 3)[2]["origin"], "trigger");
+    assert_eq!((trigger(&["job_failed"]).code, trigger(&["unknown"]).code), (3, 3));
+
+    let created = cli.json(&["hook", "create-url", "deploy"]).json();
+    let url = created["url"].as_str().unwrap();
+    assert_eq!(post(url, r#"{"version": 2}"#), 202);
+    let event = &receiver.events("deploy", 4)[3];
+    assert_eq!((&event["origin"], &event["data"]), (&json!("url"), &json!({ "version": 2 })));
+    assert_eq!(post(&url.replace("deploy", "other"), ""), 404, "the URL is for one hook");
+    assert_eq!((post(&format!("{url}0"), ""), post(url, &"x".repeat(65_537))), (404, 413));
+    let short = run(&cli, &["hook", "create-url", "other", "--expires", "1ms"]);
+    until("the end of the URL", || (post(&short, "") == 404).then_some(()));
+    run(&cli, &["hook", "revoke-url", "deploy", created["id"].as_str().unwrap()]);
+    assert_eq!(post(url, ""), 404);
+
+    receiver.requests("deploy", 204).iter().for_each(|request| assert_signed(request, &secret));
+    let hook =
+        shown(&cli, "deploy", "/deliveries", json!({ "pending": 0, "delivered": 4, "failed": 0 }));
+    assert_eq!((&hook["event_count"], &hook["urls"]), (&json!(2), &json!([])));
+    let line = format!("deploy\tkv:app/config/*\thttp://{}\tactive\n", receiver.address);
+    assert!(run(&cli, &["hook", "ls"]).starts_with(&line));
+    let url = run(&cli, &["hook", "create-url", "deploy"]);
+    run(&cli, &["hook", "rm", "deploy"]);
+    assert_eq!(cli.run(&["hook", "rm", "deploy"]).code, 3);
+    assert_ne!(receiver.hook(&cli, "deploy", &[]), secret, "a new hook inherits nothing");
+    assert_eq!(post(&url, ""), 404);
+}
+
+#[test]
+fn a_failing_event_holds_up_only_its_key_and_a_hanging_receiver_only_its_hook() {
+    let (_folder, _node, cli, receiver) = alone(&[]);
+    receiver.hook(&cli, "hang", &["--on", "kv:*"]);
+    let secret = receiver.hook(&cli, "all", &["--on", "kv:*"]);
+    receiver.refuse(Some("first"));
+    for (key, value) in [("a", "first"), ("a", "second"), ("b", "third")] {
+        run(&cli, &["kv", "set", key, value]);
+    }
+    until("a retry", || (receiver.requests("all", 500).len() >= 2).then_some(()));
+    assert_eq!(outline(&receiver.events("all", 1), "value"), json!([["write_committed", "third"]]));
+    shown(&cli, "all", "/last_error", "127.0.0.1 answered with status 500");
+
+    // A corrected URL gets the pending events, with the same secret.
+    let url = format!("http://{}/fixed", receiver.address);
+    assert_eq!(
+        cli.json(&["hook", "add", "all", "--on", "kv:*", "--url", &url]).refusal().1,
+        "CONFLICT"
+    );
+    assert_eq!(
+        run(&cli, &["hook", "add", "all", "--on", "kv:*", "--url", &url, "--force"]),
+        secret
+    );
+    until("the new URL", || receiver.requests("fixed", 500).pop());
+    receiver.refuse(None);
+    let expected = json!([["write_committed", "first"], ["write_committed", "second"]]);
+    assert_eq!(outline(&receiver.events("fixed", 2), "value"), expected);
+    shown(&cli, "hang", "/deliveries/pending", 3);
+
+    run(&cli, &["hook", "rm", "hang"]);
+    until("the end of its jobs", || {
+        let jobs = run(&cli, &["job", "ls", "--type", "hook:hang", "--status", "cancelled"]);
+        (jobs.matches("hook:hang-").count() == 3).then_some(())
+    });
+}
+
+#[test]
+fn a_dead_letter_is_sent_again_when_a_user_retries_it() {
+    let (_folder, _node, cli, receiver) = alone(&["--hook-retry-time", "0s"]);
+    receiver.hook(&cli, "ping", &[]);
+    receiver.hook(&cli, "alert", &["--on", "job:hook:*", "--only", "job_failed"]);
+    receiver.refuse(Some("triggered"));
+    let job = cli.json(&["hook", "trigger", "ping"]).json()["hooks"][0]["job_id"].clone();
+    assert_eq!(outline(&receiver.events("alert", 1), "job_id"), json!([["job_failed", job]]));
+    shown(&cli, "ping", "/deliveries/failed", 1);
+    receiver.refuse(None);
+    run(&cli, &["job", "retry", job.as_str().unwrap()]);
+    assert_eq!(
+        receiver.events("ping", 1)[0]["id"],
+        *receiver.requests("ping", 500)[0].headers["webhook-id"]
+    );
+}
+
+#[test]
+fn logs_and_blobs_start_hooks() {
+    let (_folder, _node, cli, receiver) = alone(&[]);
+    let put = |name: &str| {
+        let ran = cli.run_with(&["blob", "put", "-", "--name", name], name.as_bytes());
+        ran.text().trim().to_owned()
+    };
+    let old = put("photos/old");
+    receiver.hook(&cli, "photos", &["--on", "blob:photos/*"]);
+    put("films/new");
+    let new = put("photos/new");
+    run(&cli, &["blob", "unpin", &old]);
+
+    receiver.hook(&cli, "early", &["--on", "log:orders"]);
+    shown(&cli, "early", "/state", "waiting");
+    run(&cli, &["log", "create", "orders"]);
+    run(&cli, &["log", "append", "orders", "one"]);
+    receiver.hook(&cli, "late", &["--on", "log:orders"]);
+    run(&cli, &["log", "append", "orders", "two"]);
+    let [one, two, three] = ["one", "two", "three"].map(|value| json!(["log_appended", value]));
+    assert_eq!(outline(&receiver.events("early", 2), "value"), json!([one, two]));
+    assert_eq!(outline(&receiver.events("late", 1), "value"), json!([two]));
+    run(&cli, &["log", "rm", "orders", "--yes"]);
+    run(&cli, &["log", "create", "orders"]);
+    run(&cli, &["log", "append", "orders", "three"]);
+    assert_eq!(outline(&receiver.events("late", 2), "value"), json!([two, three]));
+
+    let mut events = receiver.events("photos", 2);
+    events.sort_by_key(|event| event["type"].to_string());
+    assert_eq!(outline(&events, "hash"), json!([["blob_added", new], ["blob_deleted", old]]));
+}
+
+#[test]
+fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
+    let (folder, _node, cli, _) = alone(&[]);
+    let (script, seen) = (folder.path().join("hook.sh"), folder.path().join("seen"));
+    std::fs::write(
+        &script,
+        format!("#!/bin/sh\ncat > {0}.new && mv {0}.new {0}\n", seen.display()),
+    )
+    .unwrap();
+    run(&cli, &["hook", "add", "script", "--on", "kv:*", "--file", script.to_str().unwrap()]);
+    crate::plugins::install(&cli, &crate::plugins::module("echo_plugin"), &[]);
+    run(
+        &cli,
+        &["hook", "add", "echo", "--on", "kv:*", "--plugin", "echo-plugin", "--request", "echo"],
+    );
+    run(&cli, &["hook", "add", "unhandled", "--on", "kv:*", "--plugin", "echo-plugin"]);
+    assert_eq!(cli.run(&["hook", "add", "typo", "--plugin", "ecco"]).code, 3);
+    let hostile = format!("$(touch {0}/x);'\"\n`touch {0}/x`", folder.path().display());
+    run(&cli, &["kv", "set", &hostile, &hostile]);
+
+    let mut worker = cli.start(&["worker", "start", "--allow-shell"]);
+    let event: Value =
+        until("the script", || serde_json::from_slice(&std::fs::read(&seen).ok()?).ok());
+    worker.kill().unwrap();
+    worker.wait().unwrap();
+    assert_eq!(
+        (&event["data"]["key"], &event["data"]["value"]),
+        (&json!(hostile), &json!(hostile))
+    );
+    assert!(!folder.path().join("x").exists());
+    shown(&cli, "echo", "/deliveries/delivered", 1);
+    let error = shown(&cli, "unhandled", "/state", "failing")["last_error"].to_string();
+    assert!(error.contains("does not handle custom:hook"), "{error}");
+}
+
+#[test]
+fn hooks_need_an_administrator_and_private_addresses_a_setting() {
+    let folder = TempDir::new().unwrap();
+    let (node, cli, root) = guarded(&folder);
+    let rights = ["full:", "job:", "shell"].map(|right| ["--capability", right]).concat();
+    let user = issued(
+        &folder,
+        &cli,
+        &[&["token", "create", "--key-file", &key_file(&node)], &rights[..]].concat(),
+    );
+    let hook = |token: &str, args: &[&str]| cli.json(&[&["--token", token, "hook"], args].concat());
+    hook(&root, &["add", "h", "--job", "work"]).json();
+    let commands: [&[&str]; 7] = [
+        &["add", "own", "--on", "kv:a", "--job", "work"],
+        &["ls"],
+        &["show", "h", "--secret"],
+        &["rm", "h"],
+        &["trigger", "h"],
+        &["create-url", "h"],
+        &["revoke-url", "h", "0"],
+    ];
+    for command in commands {
+        assert_eq!(hook(&user, command).refusal(), (5, "FORBIDDEN".to_owned()), "{command:?}");
+    }
+    assert_eq!(cli.run(&["--token", &user, "kv", "get", "_sys:hook/set/hook/h"]).code, 5);
+    let url = hook(&root, &["create-url", "h"]).json()["url"].as_str().unwrap().to_owned();
+    assert_eq!(post(&url, "a=1"), 202, "a URL needs no token");
+    assert!(run(&cli, &["--token", &user, "job", "ls", "--tag", "hook=h"]).contains("work-1"));
+
+    let refused = hook(&root, &["add", "local", "--url", "http://localhost:8080/"]);
+    assert_eq!(refused.code, 5);
+    assert!(refused.stderr.contains("--webhook-allow loopback"), "{}", refused.stderr);
+}
+
+#[test]
+fn the_secret_outlasts_a_rotation_and_is_in_no_backup() {
+    let (folder, node, cli, receiver) = alone(&[]);
+    let secret = receiver.hook(&cli, "h", &["--on", "kv:*"]);
+    let url = run(&cli, &["hook", "create-url", "h"]);
+    let old = ticket(node.folder()).mesh_key;
+    run(&cli, &["cluster", "rotate-secret"]);
+    until("a new ticket", || (ticket(node.folder()).mesh_key != old).then_some(()));
+    run(&cli, &["cluster", "rotate-secret", "--finish"]);
+    node.kill();
+    let _node = start(&folder, "1", &ALLOW);
+    run(&cli, &["kv", "set", "a", "plain value"]);
+    assert_signed(&until("the webhook", || receiver.requests("h", 204).pop()), &secret);
+    shown(&cli, "h", "/deliveries/delivered", 1);
+
+    let path = folder.path().join("backup");
+    run(&cli, &["cluster", "backup", path.to_str().unwrap()]);
+    let backup = std::fs::read(&path).unwrap();
+    let has = |bytes: &[u8]| backup.windows(bytes.len()).any(|window| window == bytes);
+    let key = data_encoding::BASE64.decode(&secret.as_bytes()[6..]).unwrap();
+    assert!(has(b"plain value") && !has(&key) && !has(secret.as_bytes()));
+    assert!(!has(url.rsplit('/').next().unwrap().as_bytes()));
+
+    // A restored cluster keeps its hooks, and signs with new secrets.
+    let restored =
+        start(&folder, "restored", &[&ALLOW[..], &["--restore", path.to_str().unwrap()]].concat());
+    let cli = Cli::of(&restored);
+    let new = run(&cli, &["hook", "show", "h", "--secret"]);
+    assert_ne!(new, secret);
+    run(&cli, &["kv", "set", "a", "restored"]);
+    assert_eq!(receiver.events("h", 2)[1]["data"]["value"], "restored");
+    assert_signed(&receiver.requests("h", 204).pop().unwrap(), &new);
+}
+
+#[test]
+fn events_arrive_in_order_for_each_key_although_the_leader_dies() {
+    let (folder, first, cli, receiver) = alone(&["--node-id", "1"]);
+    receiver.hook(&cli, "members", &["--on", "members"]);
+    let secret = receiver.hook(&cli, "keys", &["--on", "kv:*"]);
+    let [(second, two), (third, three)] =
+        ["2", "3"].map(|name| join_with(&folder, name, &cli, &first, &ALLOW, &[]));
+    run(&cli, &["cluster", "change-membership", "1", &two.to_string(), &three.to_string()]);
+    until("the ticket with all members", || {
+        (ticket(second.folder()).peers().len() == 3).then_some(())
+    });
+    let path =
+        cli.json(&["hook", "create-url", "members"]).json()["path"].as_str().unwrap().to_owned();
+    let cli = Cli::of(&second);
+
+    let (runtime, mut first) = (tokio::runtime::Runtime::new().unwrap(), Some(first));
+    runtime.block_on(async {
+        let client = client(second.folder());
+        for number in 0..100 {
+            client
+                .set(format!("key{}", number % 5).parse().unwrap(), number.to_string())
+                .await
+                .unwrap();
+            if number == 50 {
+                first.take().unwrap().kill();
+            }
+        }
+    });
+    let mut values = BTreeMap::<String, Vec<u64>>::new();
+    for event in receiver.events("keys", 100) {
+        let text = |field: &str| event["data"][field].as_str().unwrap();
+        values.entry(text("key").to_owned()).or_default().push(text("value").parse().unwrap());
+    }
+    let expected = (0..5).map(|key| (format!("key{key}"), (key..100).step_by(5).collect()));
+    assert_eq!(values, expected.collect());
+    receiver.requests("keys", 204).iter().for_each(|request| assert_signed(request, &secret));
+    shown(&cli, "keys", "/deliveries", json!({ "pending": 0, "delivered": 100, "failed": 0 }));
+
+    run(&cli, &["cluster", "change-membership", "--force", &two.to_string(), &three.to_string()]);
+    let of_type = |kind: &str| -> Vec<Value> {
+        let events =
+            receiver.events("members", 0).into_iter().filter(|event| event["type"] == kind);
+        events.map(|event| event["data"]["node_id"].clone()).collect()
+    };
+    until("the removal", || (of_type("node_removed") == [1]).then_some(()));
+    assert_eq!(of_type("node_added"), [two, three]);
+    assert!(of_type("leader_elected").iter().any(|leader| *leader != 1));
+    assert_eq!(post(&format!("http://{}{path}", second.field("http")), ""), 202);
+    assert_eq!(post(&format!("http://{}{path}", third.field("http")), ""), 202);
+}

@@ -1,0 +1,36 @@
+//! Schedules: they submit a job at the times of a cron expression, in intervals, or once.
+//!
+//! A schedule is a row of the store with the time of its next run. The leader submits the job of a run under an
+//! idempotency key made of the schedule and that time, and then moves the time on (`runner.rs`).
+//!
+//! Invariant: whichever leaders fail between these two steps, a run has one job.
+
+mod calendar;
+pub mod limits;
+mod requests;
+mod rows;
+mod runner;
+mod service;
+
+use aspen_api::KeyValueStore;
+use aspen_part::{InvalidSetting, Part, Site};
+
+pub use calendar::{Calendar, local_time, parse_time};
+pub use requests::{
+    GetSchedule, ListSchedules, Missed, Overlap, PauseSchedule, RemoveSchedule, Run, RunSchedule,
+    Schedule, SchedulePage, ScheduleSpec, SetSchedule, When, each_request,
+};
+
+use crate::service::ScheduleService;
+
+/// There are no settings.
+pub type Settings = ();
+
+/// Schedules as a part of a node.
+pub fn part<S: KeyValueStore + Clone>(
+    site: &Site<S>,
+    (): Settings,
+) -> Result<Part, InvalidSetting> {
+    let (part, site) = (Part::service(ScheduleService(site.clone())), site.clone());
+    Ok(part.work(async move { site.while_leading(|_| runner::run(&site)).await }))
+}

@@ -1,0 +1,141 @@
+//! The leader's task that starts the runs of all schedules.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{Item, ReadChanges, ScanKeys};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Request, Revision};
+use aspen_jobs::requests::{Admission, Admitted, SubmitJobs};
+use aspen_jobs::{NewJob, Tag, shortened};
+use aspen_part::Site;
+use futures_util::{StreamExt, stream};
+
+use crate::limits::MAX_FIRING_SCHEDULES;
+use crate::rows::{self, Stored};
+use crate::{Calendar, Run, Schedule};
+
+/// Time until a failed run, or a failed read of the store, is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Starts runs until it is dropped.
+pub(crate) async fn run<S: KeyValueStore>(site: &Site<S>) {
+    loop {
+        let Err(error) = follow(site).await;
+        tracing::info!(%error, "schedules are read again from the store");
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// When each schedule is to be looked at.
+#[derive(Default)]
+struct Agenda(BTreeMap<Tag, u64>);
+
+impl Agenda {
+    fn note(&mut self, key: &Key, item: Option<&Item>) {
+        let Some(name) = rows::name_of(key) else { return };
+        let schedule = item.and_then(|item| Schedule::from_newer(item.value.clone()).ok());
+        match schedule.filter(|schedule| !schedule.is_paused).and_then(|schedule| schedule.next_ms)
+        {
+            Some(next_ms) => self.0.insert(name, next_ms),
+            None => self.0.remove(&name),
+        };
+    }
+}
+
+/// Reads all schedules, and then waits for their times and for changes.
+async fn follow<S: KeyValueStore>(site: &Site<S>) -> Result<Infallible, ApiError> {
+    let (mut agenda, mut revision) = (Agenda::default(), Revision(0));
+    let mut next = Some(ScanKeys::newest(rows::all(None)));
+    while let Some(scan) = next {
+        let page = site.store.scan(scan.clone()).await?;
+        page.entries.iter().for_each(|row| agenda.note(&row.key, Some(&row.item)));
+        (next, revision) = (scan.next(&page), page.revision);
+    }
+    loop {
+        let now_ms = site.member.wall_ms();
+        let due = agenda.0.iter_mut().filter(|(_, next_ms)| **next_ms <= now_ms);
+        let due = due.map(|(name, next_ms)| {
+            // A run that succeeds changes the row, and with it this time.
+            *next_ms = now_ms + RETRY.as_millis() as u64;
+            name.clone()
+        });
+        let start = async |name: Tag| {
+            if let Err(error) = start_runs(site, &name).await {
+                tracing::info!(schedule = %name, %error, "a run is started later");
+            }
+        };
+        stream::iter(due.collect::<Vec<_>>())
+            .for_each_concurrent(MAX_FIRING_SCHEDULES, start)
+            .await;
+        let next_ms = agenda.0.values().min().copied().unwrap_or(u64::MAX);
+        let wait_ms = next_ms.saturating_sub(site.member.wall_ms());
+        let read = ReadChanges::since(rows::all(None), Revision(revision.0 + 1));
+        let page = site.store.changes(ReadChanges { wait_ms, ..read }).await?;
+        page.changes.iter().for_each(|change| agenda.note(&change.key, change.item.as_ref()));
+        revision = revision.max(page.up_to);
+    }
+}
+
+/// Submits the jobs of a schedule that are due, and stores what became of them.
+async fn start_runs<S: KeyValueStore>(site: &Site<S>, name: &Tag) -> Result<(), ApiError> {
+    let Some(stored) = rows::read(&site.store, name).await? else { return Ok(()) };
+    let schedule = match advanced(site, &stored).await {
+        Ok(schedule) => schedule,
+        // These last, so that users need to see them.
+        Err(error)
+            if matches!(
+                error.code,
+                ErrorCode::RateLimited | ErrorCode::InvalidRequest | ErrorCode::DiskFull
+            ) =>
+        {
+            Schedule { error: Some(shortened(error.message)), ..stored.schedule.clone() }
+        }
+        Err(error) => return Err(error),
+    };
+    if schedule != stored.schedule {
+        // If a user has changed the schedule meanwhile, it is looked at again.
+        site.store.transact(rows::change(name, stored.revision, [rows::write(&schedule)])).await?;
+    }
+    Ok(())
+}
+
+/// The schedule after its due runs were submitted.
+async fn advanced<S: KeyValueStore>(site: &Site<S>, stored: &Stored) -> Result<Schedule, ApiError> {
+    let mut schedule = stored.schedule.clone();
+    let Some(next_ms) = schedule.next_ms.filter(|_| !schedule.is_paused) else {
+        return Ok(schedule);
+    };
+    let calendar = Calendar::new(&schedule.spec.when);
+    let calendar = calendar.map_err(|text| ApiError::new(ErrorCode::InvalidRequest, text))?;
+    let due = calendar.due(next_ms, site.member.wall_ms(), schedule.spec.missed);
+    // Runs that are made up for wait for each other, or only the first would run.
+    let is_backlog = due.runs.len() > 1;
+    for time_ms in due.runs {
+        let mut job = stored.job(Some(time_ms.to_string()));
+        job.should_skip_if_busy &= !is_backlog;
+        let Admitted { id, admission } = submit(site, job).await?;
+        match admission {
+            Admission::Skipped => schedule.skipped += 1,
+            Admission::Created | Admission::Duplicate => {
+                (schedule.runs, schedule.last) =
+                    (schedule.runs + 1, Some(Run { time_ms, job: id }));
+            }
+        }
+    }
+    Ok(Schedule {
+        next_ms: due.next_ms,
+        missed: schedule.missed + due.missed,
+        error: None,
+        ..schedule
+    })
+}
+
+pub(crate) async fn submit<S>(site: &Site<S>, job: NewJob) -> Result<Admitted, ApiError> {
+    let mut submitted = site.others.ask(&SubmitJobs { jobs: vec![job] }).await?;
+    submitted
+        .jobs
+        .pop()
+        .ok_or_else(|| ApiError::new(ErrorCode::InternalError, "the answer has no job"))
+}

@@ -1,0 +1,112 @@
+//! How a worker reaches the jobs of a cluster.
+
+use std::time::Duration;
+
+use aspen_api::{Answer, ApiError, ErrorCode, Request};
+use aspen_blobs::{BlobsError, large};
+use aspen_client::Client;
+use aspen_part::Site;
+use bytes::Bytes;
+
+use crate::limits::MAX_NODE_JOB_VALUE_BYTES;
+
+/// The first and the longest pause before a request is sent again.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// A [`Client`], or the [`Site`] of a node.
+pub trait Link: Clone + Send + Sync + 'static {
+    /// Carries out a request at the leader.
+    fn send<R: Request>(&self, request: R) -> impl Answer<R::Reply>;
+
+    /// A value as a job holds it: above 1 MiB, a reference to a blob.
+    fn store(&self, value: Bytes) -> impl Answer<Bytes>;
+
+    /// The value that a job's data, file or result stands for.
+    fn load(&self, held: Bytes) -> impl Answer<Bytes>;
+}
+
+impl Link for Client {
+    fn send<R: Request>(&self, request: R) -> impl Answer<R::Reply> {
+        Client::send(self, request)
+    }
+
+    async fn store(&self, value: Bytes) -> Result<Bytes, ApiError> {
+        Ok(large::stored(self, value).await?)
+    }
+
+    async fn load(&self, held: Bytes) -> Result<Bytes, ApiError> {
+        Ok(large::loaded(self, held).await?)
+    }
+}
+
+impl<S: Clone + Send + Sync + 'static> Link for Site<S> {
+    async fn send<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
+        self.others.ask(&request).await
+    }
+
+    async fn store(&self, value: Bytes) -> Result<Bytes, ApiError> {
+        Ok(large::stored_in(&self.blobs, value).await.map_err(BlobsError::from)?)
+    }
+
+    async fn load(&self, held: Bytes) -> Result<Bytes, ApiError> {
+        if large::Reference::of(&held).is_some_and(|large| large.bytes > MAX_NODE_JOB_VALUE_BYTES) {
+            let text =
+                format!("a node runs jobs with values of at most {MAX_NODE_JOB_VALUE_BYTES} bytes");
+            return Err(ApiError::new(ErrorCode::TooLarge, text));
+        }
+        Ok(large::loaded_from(&self.blobs, held).await.map_err(BlobsError::from)?)
+    }
+}
+
+/// Whether the same request may succeed later.
+pub fn is_passing(error: &ApiError) -> bool {
+    match error.code {
+        ErrorCode::NotLeader
+        | ErrorCode::NotInitialized
+        | ErrorCode::ServiceUnavailable
+        | ErrorCode::PluginLoading
+        | ErrorCode::RateLimited
+        | ErrorCode::Timeout
+        | ErrorCode::Compacted
+        | ErrorCode::SessionExpired
+        | ErrorCode::InternalError
+        | ErrorCode::NoQuorum
+        | ErrorCode::AtCapacity
+        | ErrorCode::DiskFull => true,
+        ErrorCode::CapabilityUnavailable
+        | ErrorCode::Unauthorized
+        | ErrorCode::Forbidden
+        | ErrorCode::InvalidRequest
+        | ErrorCode::InvalidToken
+        | ErrorCode::TooLarge
+        | ErrorCode::NotFound
+        | ErrorCode::Conflict
+        | ErrorCode::FeatureDisabled
+        | ErrorCode::Unsupported => false,
+    }
+}
+
+/// Repeats a request, which must be harmless to repeat, until it has an answer or an error that lasts.
+pub async fn persist<R: Request>(link: &impl Link, request: R) -> Result<R::Reply, ApiError> {
+    persist_and_tell(link, request, |_| {}).await
+}
+
+/// The same, and tells of each error that passes.
+pub(crate) async fn persist_and_tell<R: Request>(
+    link: &impl Link,
+    request: R,
+    tell: impl Fn(ApiError),
+) -> Result<R::Reply, ApiError> {
+    let mut pause = PAUSES.0;
+    loop {
+        match link.send(request.clone()).await {
+            Err(error) if is_passing(&error) => {
+                tracing::debug!(%error, request = R::NAME, "the cluster does not answer; retrying");
+                tell(error);
+            }
+            answer => return answer,
+        }
+        tokio::time::sleep(pause).await;
+        pause = (2 * pause).min(PAUSES.1);
+    }
+}

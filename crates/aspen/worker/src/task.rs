@@ -1,0 +1,382 @@
+//! One attempt of a job at a worker: its log, its timeout and its outcome.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode};
+use aspen_jobs::limits::MAX_JOB_LOG_PART_BYTES;
+use aspen_jobs::work::{Assignment, Attempt, FinishJob, Outcome, ReportJob};
+use aspen_jobs::{Job, Policy, Progress, shortened};
+use bytes::Bytes;
+use net_types::lock;
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
+
+use crate::limits::MAX_UNSENT_LOG_BYTES;
+use crate::link::persist_and_tell;
+use crate::worker::State;
+use crate::{Link, is_passing, persist};
+
+/// Time between two reports of a log that grows slowly.
+const REPORT_PAUSE: Duration = Duration::from_millis(200);
+/// Time for which a job waits for room in its log. After that its output is dropped, so that an outage of the
+/// cluster stops no job.
+const ROOM_TIME: Duration = Duration::from_secs(2);
+
+/// Why a job is to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    /// A user has cancelled it.
+    Cancelled,
+    /// Its time is over. The attempt fails.
+    TimedOut,
+    /// The cluster has ended the attempt, for example because this process was frozen. Its outcome is ignored.
+    Replaced,
+    /// The worker stops. Another worker gets the job.
+    Shutdown,
+}
+
+/// What the cluster does not have yet.
+#[derive(Default)]
+struct Unsent {
+    log: Vec<u8>,
+    dropped_bytes: u64,
+    progress: Option<Progress>,
+    /// Whether the job has waited for room in vain since the last report.
+    is_stuck: bool,
+}
+
+/// What the program and the worker know of an attempt.
+pub(crate) struct Shared {
+    pub(crate) attempt: Attempt,
+    interruption: watch::Sender<Option<Interruption>>,
+    unsent: Mutex<Unsent>,
+    has_news: Notify,
+    has_room: Notify,
+    /// The outcome, and where to say whether the cluster has accepted it.
+    ending: Mutex<Option<oneshot::Sender<Ending>>>,
+    slot: Weak<Option<OwnedSemaphorePermit>>,
+}
+
+type Ending = (Outcome, oneshot::Sender<bool>);
+
+impl Shared {
+    /// Tells the program to stop. The first reason counts.
+    pub(crate) fn interrupt(&self, reason: Interruption) {
+        self.interruption.send_if_modified(|known| {
+            let is_new = known.is_none() || reason == Interruption::Replaced;
+            *known = if is_new { Some(reason) } else { *known };
+            is_new
+        });
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        *self.interruption.borrow() == Some(Interruption::Replaced)
+    }
+}
+
+/// A job that this worker runs. Dropping it without [`Task::finish`] gives the job back.
+pub struct Task {
+    assignment: Assignment,
+    shared: Arc<Shared>,
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        lock(&self.shared.ending).take();
+    }
+}
+
+impl Task {
+    /// The job. `attempts` is the number of this attempt.
+    pub fn job(&self) -> &Job {
+        &self.assignment.job
+    }
+
+    /// Its input.
+    pub fn data(&self) -> &Bytes {
+        &self.assignment.data
+    }
+
+    /// The program that it runs, or empty.
+    pub fn file(&self) -> &Bytes {
+        &self.assignment.file
+    }
+
+    /// The policy of the job and of the worker together.
+    pub fn policy(&self) -> Policy {
+        self.assignment.policy
+    }
+
+    /// Appends to the job's log, without waiting. Drops what is more than 1 MiB ahead of the cluster, and says
+    /// so in the log.
+    pub fn log(&self, bytes: &[u8]) {
+        let mut unsent = lock(&self.shared.unsent);
+        let room = match unsent.dropped_bytes {
+            0 => MAX_UNSENT_LOG_BYTES.saturating_sub(unsent.log.len()),
+            _ => 0,
+        };
+        let (kept, dropped) = bytes.split_at(bytes.len().min(room));
+        unsent.log.extend_from_slice(kept);
+        unsent.dropped_bytes += dropped.len() as u64;
+        self.shared.has_news.notify_one();
+    }
+
+    /// Waits until the log has room for 512 KiB, unless the cluster takes nothing for two seconds.
+    pub async fn log_room(&self) {
+        loop {
+            let sent = self.shared.has_room.notified();
+            let may_log =
+                |unsent: &Unsent| unsent.is_stuck || unsent.log.len() <= MAX_UNSENT_LOG_BYTES / 2;
+            if may_log(&lock(&self.shared.unsent)) {
+                return;
+            }
+            if tokio::time::timeout(ROOM_TIME, sent).await.is_err() {
+                lock(&self.shared.unsent).is_stuck = true;
+            }
+        }
+    }
+
+    /// Says how far the job has come, from 0 to 100, without waiting.
+    pub fn progress(&self, percent: u8, message: impl Into<String>) {
+        let progress = Progress { percent, message: shortened(message.into()) };
+        lock(&self.shared.unsent).progress = Some(progress);
+        self.shared.has_news.notify_one();
+    }
+
+    /// Why the job is to stop, if it is.
+    pub fn interruption(&self) -> Option<Interruption> {
+        *self.shared.interruption.borrow()
+    }
+
+    /// Waits until the job is to stop. Stop it then, and finish it with any outcome: a job that has completed
+    /// in spite of the interruption counts as completed, and else the interruption decides what becomes of it.
+    pub async fn interrupted(&self) -> Interruption {
+        let mut interruption = self.shared.interruption.subscribe();
+        let reason = interruption.wait_for(Option::is_some).await.ok().and_then(|reason| *reason);
+        // The sender lives as long as the task.
+        reason.unwrap_or(Interruption::Shutdown)
+    }
+
+    /// Keeps the job's slot occupied until the result is dropped, also after [`Task::finish`]. For work
+    /// that cannot be stopped, such as a thread.
+    pub fn hold_slot(&self) -> impl Send + Sync + use<> {
+        self.shared.slot.upgrade()
+    }
+
+    /// Ends the attempt and frees its slot at once; only the first call counts. A result may have up to 256
+    /// MiB, and a long error is cut.
+    ///
+    /// The future says whether the cluster has accepted the outcome. It need not be awaited.
+    pub fn finish(&self, outcome: Outcome) -> impl Future<Output = bool> + Send + use<> {
+        let (sender, is_accepted) = oneshot::channel();
+        if let Some(ending) = lock(&self.shared.ending).take() {
+            let _ = ending.send((outcome, sender));
+        }
+        async { is_accepted.await.unwrap_or(false) }
+    }
+}
+
+/// Keeps a job from now on. The future hands it to the program, and tells the cluster how it goes.
+pub(crate) fn attend<L: Link>(
+    link: L,
+    state: &Arc<State>,
+    (assignment, slot): (Assignment, Option<OwnedSemaphorePermit>),
+    tasks: mpsc::UnboundedSender<Result<Task, ApiError>>,
+) -> impl Future<Output = ()> + Send + use<L> {
+    let attempt = Attempt { id: assignment.job.id.clone(), number: assignment.job.attempts };
+    let (key, (ending, ended)) = ((attempt.id.number, attempt.number), oneshot::channel());
+    let (interruption, unsent, has_news, has_room) = Default::default();
+    let ending = Mutex::new(Some(ending));
+    let permit = Arc::new(slot);
+    let slot = Arc::downgrade(&permit);
+    let shared =
+        Arc::new(Shared { attempt, interruption, unsent, has_news, has_room, ending, slot });
+    state.held.send_modify(|held| drop(held.insert(key, shared.clone())));
+    let (state, timeout_ms) = (state.clone(), assignment.policy.timeout_ms);
+    async move {
+        let mut courier = Courier { link, worker: state.spec.id, shared, offset: 0 };
+        courier.hand_over(assignment, tasks).await;
+        let (outcome, reply) = courier.follow(ended, timeout_ms, permit).await;
+        let is_accepted = courier.finish(outcome).await;
+        state.held.send_modify(|held| drop(held.remove(&key)));
+        let _ = reply.map(|reply| reply.send(is_accepted));
+    }
+}
+
+/// Tells the cluster about one attempt.
+struct Courier<L> {
+    link: L,
+    worker: u64,
+    shared: Arc<Shared>,
+    /// Bytes of the log that the cluster has.
+    offset: u64,
+}
+
+impl<L: Link> Courier<L> {
+    /// Gives the program the job, with its large values.
+    async fn hand_over(
+        &self,
+        assignment: Assignment,
+        tasks: mpsc::UnboundedSender<Result<Task, ApiError>>,
+    ) {
+        let mut task = Task { assignment, shared: self.shared.clone() };
+        let values = tokio::try_join!(
+            self.link.load(task.data().clone()),
+            self.link.load(task.file().clone())
+        );
+        match values {
+            Ok(values) => {
+                (task.assignment.data, task.assignment.file) = values;
+                let _ = tasks.send(Ok(task));
+            }
+            Err(error) => {
+                let (is_final, reason) = (!is_passing(&error), error.message);
+                drop(task.finish(Outcome::Failed {
+                    error: format!("cannot read its input: {reason}"),
+                    is_final,
+                }));
+            }
+        }
+    }
+
+    /// Reports the log until the program has finished the attempt, and the rest of the log afterwards.
+    async fn follow(
+        &mut self,
+        ended: oneshot::Receiver<Ending>,
+        timeout_ms: Option<u64>,
+        slot: Arc<Option<OwnedSemaphorePermit>>,
+    ) -> (Outcome, Option<oneshot::Sender<bool>>) {
+        let (shared, (over, mut is_over)) = (self.shared.clone(), watch::channel(false));
+        let run = async {
+            let mut ended = pin!(ended);
+            let timeout = Duration::from_millis(timeout_ms.unwrap_or(u64::MAX));
+            let ending = match tokio::time::timeout(timeout, &mut ended).await {
+                Ok(ending) => ending,
+                Err(_) => {
+                    shared.interrupt(Interruption::TimedOut);
+                    ended.await
+                }
+            };
+            drop(slot);
+            over.send_replace(true);
+            // What happens to the worker from now on changes nothing.
+            (ending, *shared.interruption.borrow())
+        };
+        let report = async {
+            while !*is_over.borrow() {
+                let news = async {
+                    shared.has_news.notified().await;
+                    self.report().await;
+                    tokio::time::sleep(REPORT_PAUSE).await;
+                };
+                tokio::select! {
+                    () = news => {}
+                    _ = is_over.changed() => {}
+                }
+            }
+            self.report().await;
+        };
+        let ((ending, interruption), ()) = tokio::join!(run, report);
+        let (outcome, reply) = match ending {
+            Ok((outcome, reply)) => (outcome, Some(reply)),
+            Err(_) => (Outcome::Released {}, None),
+        };
+        (judged(outcome, interruption, timeout_ms), reply)
+    }
+
+    /// Sends what the cluster does not have. Nothing is lost or doubled if the caller stops waiting.
+    async fn report(&mut self) {
+        loop {
+            let (log, progress) = lock(&self.shared.unsent).next_part();
+            if log.is_empty() && progress.is_none() {
+                return;
+            }
+            let (worker, attempt, offset) = (self.worker, self.shared.attempt.clone(), self.offset);
+            let (sent, sent_progress) = (log.len(), progress.clone());
+            let (report, is_full) =
+                (ReportJob { worker, attempt, offset, log, progress }, Notify::new());
+            let tell = |error: ApiError| {
+                if error.code == ErrorCode::DiskFull {
+                    is_full.notify_one();
+                }
+            };
+            let answer = tokio::select! {
+                answer = persist_and_tell(&self.link, report, tell) => answer,
+                // The outcome must not wait for room for the log: finishing jobs frees room.
+                () = is_full.notified() => return,
+            };
+            match answer {
+                Ok(receipt) if receipt.is_accepted => {}
+                Ok(_) => return self.shared.interrupt(Interruption::Replaced),
+                Err(error) => return tracing::warn!(%error, "cannot send the log of a job"),
+            }
+            self.offset += sent as u64;
+            let mut unsent = lock(&self.shared.unsent);
+            unsent.log.drain(..sent);
+            unsent.progress.take_if(|progress| Some(&*progress) == sent_progress.as_ref());
+            unsent.is_stuck = false;
+            self.shared.has_room.notify_waiters();
+            // A log that grows slowly waits for the next report.
+            if sent < MAX_JOB_LOG_PART_BYTES && lock(&self.shared.ending).is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Tells the cluster the outcome. Returns whether it has accepted it.
+    async fn finish(&self, outcome: Outcome) -> bool {
+        let outcome = match outcome {
+            Outcome::Completed { result } => self.with_result(result).await,
+            Outcome::Failed { .. } | Outcome::Released {} => outcome,
+        };
+        let (worker, attempt) = (self.worker, self.shared.attempt.clone());
+        let receipt = persist(&self.link, FinishJob { worker, attempt, outcome }).await;
+        let job = &self.shared.attempt.id;
+        let receipt =
+            receipt.inspect_err(|error| tracing::warn!(%job, %error, "cannot finish a job"));
+        receipt.is_ok_and(|receipt| receipt.is_accepted)
+    }
+
+    async fn with_result(&self, result: Bytes) -> Outcome {
+        match self.link.store(result).await {
+            Ok(result) => Outcome::Completed { result },
+            Err(error) => Outcome::Failed {
+                error: shortened(format!("cannot store its result: {}", error.message)),
+                is_final: !is_passing(&error),
+            },
+        }
+    }
+}
+
+impl Unsent {
+    /// The start of the log, and the progress.
+    fn next_part(&mut self) -> (Bytes, Option<Progress>) {
+        if self.dropped_bytes > 0 && self.log.len() <= MAX_UNSENT_LOG_BYTES / 2 {
+            let note = format!("\n[{} bytes of the log were dropped]\n", self.dropped_bytes);
+            self.log.extend_from_slice(note.as_bytes());
+            self.dropped_bytes = 0;
+        }
+        let part = &self.log[..self.log.len().min(MAX_JOB_LOG_PART_BYTES)];
+        (Bytes::copy_from_slice(part), self.progress.clone())
+    }
+}
+
+/// What becomes of an attempt that the program has ended.
+fn judged(
+    outcome: Outcome,
+    interruption: Option<Interruption>,
+    timeout_ms: Option<u64>,
+) -> Outcome {
+    match (outcome, interruption) {
+        (Outcome::Completed { result }, _) => Outcome::Completed { result },
+        (Outcome::Failed { error, is_final }, None) => {
+            Outcome::Failed { error: shortened(error), is_final }
+        }
+        (_, Some(Interruption::TimedOut)) => {
+            let timeout = Duration::from_millis(timeout_ms.unwrap_or_default());
+            Outcome::Failed { error: format!("timeout after {timeout:?}"), is_final: false }
+        }
+        (Outcome::Failed { .. } | Outcome::Released {}, _) => Outcome::Released {},
+    }
+}

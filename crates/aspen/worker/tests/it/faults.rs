@@ -1,0 +1,147 @@
+//! Workers that die or freeze, answers that are lost, and leaders that change.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode, Request};
+use aspen_jobs::JobStatus;
+use aspen_jobs::requests::{GetJob, GetJobStats, SubmitJobs};
+use aspen_kv::MemoryStore;
+use aspen_worker::{Interruption, Link, is_passing, submit};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+use crate::{completed, new_job, next, seconds, start, start_on, worker};
+
+/// A way to a node that is cut, or that loses some answers. It repeats requests as a client does.
+#[derive(Clone)]
+struct Lossy {
+    node: Arc<Node>,
+    is_cut: Arc<AtomicBool>,
+    /// Every so many answers one is lost.
+    every: u64,
+    answers: Arc<AtomicU64>,
+}
+
+impl Lossy {
+    fn new(node: &Arc<Node>, every: u64) -> Self {
+        Self { node: node.clone(), is_cut: Arc::default(), every, answers: Arc::new(1.into()) }
+    }
+}
+
+impl Link for Lossy {
+    async fn send<R: Request>(&self, request: R) -> Result<R::Reply, ApiError> {
+        let send = self.node.repeatable(&request);
+        while !self.is_cut.load(Ordering::Relaxed) {
+            let answer = send().await;
+            let is_lost = self.answers.fetch_add(1, Ordering::Relaxed).is_multiple_of(self.every);
+            if !is_lost && !answer.as_ref().is_err_and(is_passing) {
+                return answer;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        Err(ApiError::new(ErrorCode::Timeout, "cut off"))
+    }
+
+    async fn store(&self, value: Bytes) -> Result<Bytes, ApiError> {
+        self.node.site.store(value).await
+    }
+
+    async fn load(&self, held: Bytes) -> Result<Bytes, ApiError> {
+        self.node.site.load(held).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_worker_cannot_complete_a_job() {
+    let node = start().await;
+    let (id, link) = (node.submit(new_job()).await, Lossy::new(&node, u64::MAX));
+    let (first, second) = (worker(&link, 1), worker(&node.site, 1));
+    let old = next(&first).await;
+    link.is_cut.store(true, Ordering::Relaxed);
+    let new = next(&second).await;
+    link.is_cut.store(false, Ordering::Relaxed);
+    assert_eq!(old.interrupted().await, Interruption::Replaced);
+    assert!(!old.finish(completed("old")).await);
+    assert!(new.finish(completed("new")).await);
+    assert_eq!(node.ask(GetJob::now(id)).await.unwrap().result, "new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_kills_its_workers_becomes_a_dead_letter() {
+    let node = start().await;
+    let id = node.submit(new_job()).await;
+    for _ in 0..3 {
+        let worker = worker(&node.site, 1);
+        let _task = next(&worker).await;
+        drop(worker);
+    }
+    let job = node.finished(&id).await;
+    assert_eq!((job.status, job.crashes, job.failures), (JobStatus::Failed, 3, 0));
+    assert!(job.error.unwrap().starts_with("crash: "));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_stood_still_does_not_take_jobs_from_their_workers() {
+    let node = start().await;
+    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let task = next(&worker).await;
+    tokio::time::advance(seconds(100)).await;
+    sleep(seconds(60)).await;
+    assert_eq!((task.interruption(), node.job(&id).await.crashes), (None, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_changes_nothing() {
+    let (memory, begun) = (Arc::new(MemoryStore::new()), Instant::now());
+    let (old, new) = (start_on(memory.clone(), begun).await, start_on(memory, begun).await);
+    let id = new.submit(new_job()).await;
+    let submit = old.repeatable(&SubmitJobs { jobs: vec![new_job()] });
+    assert_eq!(submit().await.unwrap_err().code, ErrorCode::ServiceUnavailable);
+    sleep(seconds(1)).await;
+    assert_eq!(submit().await.unwrap().jobs[0].id.number, id.number + 1);
+    // An answer without a change is not given from an old state either.
+    assert_eq!(new.ask(GetJobStats {}).await.unwrap_err().code, ErrorCode::ServiceUnavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_answers_and_new_leaders_neither_lose_nor_repeat_a_job() {
+    const JOBS: u64 = 300;
+    let node = start().await;
+    let (link, done) = (Lossy::new(&node, 3), Arc::new(Mutex::new(BTreeSet::new())));
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..3 {
+        let (worker, done) = (worker(&link, 2), done.clone());
+        tasks.spawn(async move {
+            loop {
+                let task = next(&worker).await;
+                task.log(b"once");
+                assert!(task.finish(completed("")).await);
+                assert!(done.lock().unwrap().insert(task.job().id.number));
+            }
+        });
+    }
+    let terms = node.clone();
+    tasks.spawn(async move {
+        for round in 0.. {
+            sleep(Duration::from_millis(100)).await;
+            // The term ends at each point of a turn.
+            for _ in 0..round % 7 {
+                tokio::task::yield_now().await;
+            }
+            terms.new_term();
+        }
+    });
+    for number in 1..=JOBS {
+        assert_eq!(submit(&link, new_job()).await.unwrap().id.number, number);
+    }
+    for number in 1..=JOBS {
+        let job = node.finished(&format!("test-{number}").parse().unwrap()).await;
+        assert_eq!((job.status, job.attempts, job.log_bytes), (JobStatus::Completed, 1, 4));
+    }
+    sleep(seconds(5)).await;
+    assert_eq!(done.lock().unwrap().len() as u64, JOBS);
+}

@@ -32,6 +32,15 @@ def add(a: int, b: int) -> int:
     return a + b
 
 
+worker = net_mesh.Worker(slots=2)
+
+
+@worker.job("greet", retries=3, timeout=60)
+def greet(person: Person, job: net_mesh.JobContext) -> Greeting:
+    job.progress(50, f"attempt {job.attempt}")
+    return hello(person)
+
+
 async def main() -> None:
     async with net_mesh.start(identity="ann") as node, net_mesh.Cluster.connect(token="app.token") as kv:
         node.serve("greeter", hello=hello, total=total)
@@ -53,6 +62,9 @@ async def main() -> None:
         queue = kv.queue("mail")
         async for message in queue:
             await queue.acknowledge(message)
+        job: net_mesh.Job = await kv.jobs.submit("greet", Person("Ann"), priority="high")
+        print((await job.result(returns=Greeting))["text"], [info.status async for info in kv.jobs.list()])
+        await worker.serve(kv)
         async with kv.lock("deploy") as lock:
             print(lock.fencing_token)
     other: net_mesh.Node = await net_mesh.start()
@@ -67,6 +79,8 @@ def plain() -> None:
         print(node.client("greeter").call("hello", Person("Bob"), returns=Greeting)["text"])
         for message in kv.queue("mail").messages(visibility=5):
             print(message.text)
+        job: net_mesh.blocking.Job = kv.jobs.submit("greet", Person("Bob"))
+        print(job.result(returns=Greeting)["text"], [part.upper() for part in job.follow_logs()])
 
 
 asyncio.run(main())

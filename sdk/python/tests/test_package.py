@@ -65,7 +65,7 @@ class Readme(unittest.TestCase):
         os.chdir(tempfile.mkdtemp(dir=os.environ["HOME"]))
         with Program(sys.executable, "-c", programs.pop("greeter"), ready="ready"), Program(
             program("aspen-node"), "dev", ready="aspen-cli"
-        ):
+        ), Program(sys.executable, "-c", programs.pop("worker"), ready="takes jobs"):
             said = {}
             for name, source in programs.items():
                 ended = python(source)
@@ -79,6 +79,7 @@ class Readme(unittest.TestCase):
             "store": ["0 {'item': 'tea'}", "['Buy milk']", "b'remember the milk'"],
             "guests": ["Ann is number 1"],
             "tools": ["5", "(From another node) Adds two numbers."],
+            "jobs": ["{'height': 150}", "resizing to 200"],
             "state": ["hello", "set jobs/1 {'to': 'Ann'}", "deploying", "True", "{'to': 'Ben'}"],
         }
         self.assertEqual(said, expected)

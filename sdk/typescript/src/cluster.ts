@@ -1,6 +1,7 @@
 /** Clusters and their keys. */
 
 import { engine, type NativeObject, now, run } from "./engine.js";
+import { Jobs } from "./jobs.js";
 import { Lease, Lock } from "./lock.js";
 import { Queue } from "./queue.js";
 import type { Change, Entry } from "./records.js";
@@ -31,7 +32,7 @@ export interface LockOptions extends WaitOptions {
 }
 
 /**
- * A connection to a cluster: a consistent key-value store with locks, leases and queues.
+ * A connection to a cluster: a consistent key-value store with locks, leases, queues and jobs.
  *
  * In values, text and bytes are stored as they are, others as JSON.
  */
@@ -147,6 +148,11 @@ export class Cluster implements AsyncDisposable {
   /** A queue of work, which exists as soon as it has a message. */
   queue(name: string): Queue {
     return new Queue(now(this.#native, "queue", name));
+  }
+
+  /** The jobs of the cluster: submit them, wait for their results, and list them. */
+  get jobs(): Jobs {
+    return new Jobs(now(this.#native, "jobs"));
   }
 
   /** Ends the connection. Everything that waits for an answer fails. */

@@ -11,6 +11,7 @@
  * ```
  */
 
+export { DoNotRetry, Interrupted, type Interruption, type JobContext, type JobFunction } from "./attempt.js";
 export { Blobs, type PutOptions } from "./blobs.js";
 export { type CallOptions, Client, Duplex, Upload } from "./client.js";
 export { Cluster, type ConnectOptions, type LockOptions, type SetOptions } from "./cluster.js";
@@ -28,6 +29,7 @@ export {
   TimedOut,
   Unavailable,
 } from "./errors.js";
+export { Job, JobFailed, type JobPolicy, Jobs, type ListJobsOptions, type SubmitOptions } from "./jobs.js";
 export { Lease, Lock } from "./lock.js";
 export { Log, type ReadOptions } from "./log.js";
 export { Node, start, type StartOptions } from "./node.js";
@@ -40,11 +42,14 @@ export {
   Entry,
   Event,
   InputEvent,
+  JobInfo,
+  type JobStatus,
   LogEvent,
   Member,
   Memory,
   Message,
   Offer,
+  type Priority,
   Task,
 } from "./records.js";
 export { type Call, type Handler, Service, takesStream } from "./serving.js";
@@ -52,3 +57,4 @@ export { Stream } from "./stream.js";
 export { Tool, tool, type ToolDescription } from "./tools.js";
 export { Transaction } from "./transaction.js";
 export type { Path, WaitOptions } from "./values.js";
+export { type ServeOptions, Worker, type WorkerOptions } from "./worker.js";

@@ -109,6 +109,39 @@ export class Message extends Data {
   }
 }
 
+/** Where a job stands. The last three are final. */
+export type JobStatus =
+  | "pending" | "scheduled" | "waiting" | "running" | "retrying"
+  | "completed" | "failed" | "cancelled";
+
+/** Which jobs a worker gets first. */
+export type Priority = "low" | "normal" | "high" | "critical";
+
+/** How a job is doing. */
+export class JobInfo {
+  constructor(
+    readonly id: string,
+    readonly jobType: string,
+    readonly status: JobStatus,
+    readonly priority: Priority,
+    readonly tags: string[],
+    /** Attempts that have begun. */
+    readonly attempts: number,
+    /** The progress of its last attempt, from 0 to 100. */
+    readonly percent: number | null,
+    /** What the attempt said about its progress. */
+    readonly message: string | null,
+    /** Why its last attempt failed, or why it was cancelled. */
+    readonly error: string | null,
+    /** The name of the worker of its last attempt. */
+    readonly worker: string | null,
+    readonly created: Date,
+    /** When its last attempt began. */
+    readonly started: Date | null,
+    readonly finished: Date | null,
+  ) {}
+}
+
 /** An event of a log. */
 export class LogEvent extends Data {
   constructor(
@@ -218,6 +251,11 @@ export const records: Record<string, (...fields: any[]) => object> = {
   Change: (kind, key, value, revision, previous) => new Change(kind, key, value, revision, previous),
   Committed: (succeeded, results, revision) => new Committed(succeeded, results, revision),
   Message: (id, data, receipt, attempts, group) => new Message(id, data, receipt, attempts, group),
+  JobInfo: (id, type, status, priority, tags, attempts, percent, message, error, worker, created, started, finished) =>
+    new JobInfo(
+      id, type, status, priority, tags, attempts, percent, message, error, worker,
+      date(created), started === null ? null : date(started), finished === null ? null : date(finished),
+    ),
   LogEvent: (sequence, time, data) => new LogEvent(sequence, date(time), data),
   InputEvent: (input, sequence, data) => new InputEvent(input, sequence, data),
   Task: (id, title, done, created, updated) => new Task(id, title, done, date(created), date(updated)),

@@ -51,7 +51,8 @@ class Context implements Call {
   }
 }
 
-function isGenerator(handler: Handler): boolean {
+/** Whether a function is a generator, `async` or not. @internal */
+export function isGenerator(handler: unknown): boolean {
   const kind = Object.prototype.toString.call(handler);
   return kind === "[object GeneratorFunction]" || kind === "[object AsyncGeneratorFunction]";
 }

@@ -68,6 +68,9 @@ export async function background(command, args, ready) {
     throw new Error(`${command} ended: ${said}`);
   }
   return {
+    /** Its exit code. */
+    ended,
+    signal: (name) => child.kill(name),
     async stop() {
       child.kill();
       await ended;

@@ -27,16 +27,22 @@ test("the programs of the README run", async () => {
     await background(process.execPath, ["greeter.mjs"], "ready"),
     await background(program("aspen-node"), ["dev"], "aspen-cli"),
   ];
-  after(() => Promise.all(running.map((one) => one.stop())));
+  running.push(await background(process.execPath, ["worker.mjs"], "takes jobs"));
+  after(async () => {
+    for (const one of running.reverse()) {
+      await one.stop();
+    }
+  });
   const expected = {
     hello: "Hello, Ann!\ntoo slow\n",
     sensors: "sensors/temperature 21.5\n",
     store: "0 tea\nBuy milk\nremember the milk\n",
     guests: "Ann is number 1\n",
     tools: "5\n(From another node) Adds two numbers.\n",
+    jobs: "{ width: 200, height: 150 }\nresizing to 200\n",
     state: "hello\nset jobs/1 Ann\ndeploying\nBen\n",
   };
-  assert.deepEqual(Object.keys(programs).sort(), ["greeter", ...Object.keys(expected)].sort());
+  assert.deepEqual(Object.keys(programs).sort(), ["greeter", "worker", ...Object.keys(expected)].sort());
   for (const [name, out] of Object.entries(expected)) {
     assert.deepEqual(await finished(process.execPath, [`${name}.mjs`]), { code: 0, out, error: "" });
   }
@@ -71,7 +77,7 @@ test("the types accept the programs, and refuse wrong ones", async () => {
   words.push("--noImplicitAny", "false", "--typeRoots", types, "--types", "node");
   const compile = (...files) => finished(compiler, [...words, ...files]);
   writeFileSync(join(here, "right.mts"), `
-    import { Cluster, type Entry, type Stream, start, takesStream, tool } from "@net-mesh/sdk";
+    import { Cluster, type Entry, type Stream, start, takesStream, tool, Worker } from "@net-mesh/sdk";
     await using node = await start({ identity: "ann" });
     using service = node.serve("math", {
       total: takesStream(async (numbers: AsyncIterable<number>) => {
@@ -85,6 +91,9 @@ test("the types accept the programs, and refuse wrong ones", async () => {
     const kv = await Cluster.connect();
     const entries: Stream<Entry> = kv.scan();
     await kv.withLock("a", async (lock): Promise<number> => lock.fencingToken + total);
+    const worker = new Worker({ slots: 2 }).job("half", { retries: 1 }, (n: number, job) => n / 2 + job.attempt);
+    const half: number = await (await kv.jobs.submit<number>("half", 4, { priority: "high" })).result();
+    await worker.serve({ cluster: kv, signal: AbortSignal.timeout(half) });
   `);
   writeFileSync(join(here, "right.cts"), `
     import { Cluster, type Node, start } from "@net-mesh/sdk";
@@ -110,7 +119,8 @@ test("the types accept the programs, and refuse wrong ones", async () => {
 });
 
 test("records have the fields of the engine", () => {
-  const { records: fields } = JSON.parse(readFileSync(join(sources, "../vectors/surface.json")));
+  const surface = JSON.parse(readFileSync(join(sources, "../vectors/surface.json")));
+  const fields = { ...surface.records, ...surface.jobs.records };
   const require = createRequire(import.meta.resolve("@net-mesh/sdk"));
   const text = readFileSync(require.resolve("./records.d.ts"), "utf8");
   for (const [name, names] of Object.entries(fields)) {

@@ -18,6 +18,8 @@ from ._aio import (
     Cluster,
     Daemons,
     Duplex,
+    Job,
+    Jobs,
     Lease,
     Log,
     Memories,
@@ -32,6 +34,7 @@ from ._aio import (
 )
 from ._async_help import Lock
 from ._daemons import Daemon
+from ._job_functions import JobContext
 from ._serving import caller, takes_stream
 from ._tools import Tool, tool
 from ._types import (
@@ -42,12 +45,16 @@ from ._types import (
     Committed,
     Conflict,
     Denied,
+    DoNotRetry,
     Entry,
     Error,
     Event,
     InputEvent,
     InternalError,
+    Interrupted,
     InvalidArgument,
+    JobFailed,
+    JobInfo,
     LogEvent,
     Member,
     Memory,
@@ -58,6 +65,7 @@ from ._types import (
     TimedOut,
     Unavailable,
 )
+from ._worker import Worker
 
 __all__ = [
     "Blob",
@@ -72,13 +80,20 @@ __all__ = [
     "Daemon",
     "Daemons",
     "Denied",
+    "DoNotRetry",
     "Duplex",
     "Entry",
     "Error",
     "Event",
     "InputEvent",
     "InternalError",
+    "Interrupted",
     "InvalidArgument",
+    "Job",
+    "JobContext",
+    "JobFailed",
+    "JobInfo",
+    "Jobs",
     "Lease",
     "Lock",
     "Log",
@@ -100,6 +115,7 @@ __all__ = [
     "Transaction",
     "Unavailable",
     "Upload",
+    "Worker",
     "caller",
     "start",
     "takes_stream",

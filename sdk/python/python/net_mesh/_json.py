@@ -34,6 +34,14 @@ def to_json(value: Any) -> bytes:
         raise InvalidArgument(f"cannot send a value as JSON: {error}") from None
 
 
+def from_json(text: bytes, what: str) -> Any:
+    """The value of JSON text; ``None`` if the text is empty. ``what`` says for people what the text is."""
+    try:
+        return json.loads(text) if text else None
+    except (ValueError, RecursionError) as error:
+        raise InvalidArgument(f"{what} is no JSON: {error}") from None
+
+
 def encode(value: Any) -> Union[str, bytes]:
     """The bytes of an event or of a key's value: text and bytes as they are, everything else as JSON."""
     if isinstance(value, (bytes, str)):

@@ -96,17 +96,20 @@ def _request_type(name: str, function: Callable[..., Any], takes_many: bool) -> 
         raise InvalidArgument(
             f"{name} must take one request: {error}", f"Write def {name.rpartition('.')[2]}(request)"
         ) from None
-    parameter = signature.parameters[argument]
-    if parameter.annotation is parameter.empty or parameter.kind is parameter.VAR_POSITIONAL:
-        return Any
-    scope = getattr(inspect.unwrap(function), "__globals__", {})
-    try:
-        hint = typing.get_type_hints(types.SimpleNamespace(__annotations__={"it": parameter.annotation}), scope)["it"]
-    except NameError as error:
-        raise InvalidArgument(
-            f"the type of the request of {name} is unknown: {error}", "Define it at the top of the module"
-        ) from None
+    hint = hint_of(f"the request of {name}", function, signature.parameters[argument])
     if takes_many:
         hint = (*typing.get_args(hint), Any)[0]
     check(hint)
     return hint
+
+
+def hint_of(what: str, function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
+    """The type of a parameter, or ``Any``. ``what`` says for people what the parameter is."""
+    if parameter.annotation is parameter.empty or parameter.kind is parameter.VAR_POSITIONAL:
+        return Any
+    scope = getattr(inspect.unwrap(function), "__globals__", {})
+    try:
+        return typing.get_type_hints(types.SimpleNamespace(__annotations__={"it": parameter.annotation}), scope)["it"]
+    except NameError as error:
+        hint = "Define it at the top of the module"
+        raise InvalidArgument(f"the type of {what} is unknown: {error}", hint) from None

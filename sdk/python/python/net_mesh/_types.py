@@ -66,7 +66,30 @@ class InternalError(Error):
     """A fault of this software or of the system below it."""
 
 
-for _class in (Error, *Error.__subclasses__()):
+class JobFailed(Error):
+    """A job has failed or was cancelled. ``code`` is ``JOB_FAILED`` or ``JOB_CANCELLED``."""
+
+    #: The job, with its ``error``.
+    job: JobInfo
+
+    @classmethod
+    def of(cls, job: JobInfo) -> JobFailed:
+        """The error of a job that has not completed."""
+        message = f"the job {job.id} {'failed' if job.status == 'failed' else 'was cancelled'}"
+        error = cls(f"{message}: {job.error}" if job.error else message, code=f"JOB_{job.status.upper()}")
+        error.job = job
+        return error
+
+
+class DoNotRetry(Exception):
+    """Raise it in the function of a job if a retry is pointless. The job fails at once."""
+
+
+class Interrupted(BaseException):
+    """The function of a job is to stop. Like ``asyncio.CancelledError``, it passes ``except Exception``."""
+
+
+for _class in (Error, *Error.__subclasses__(), DoNotRetry, Interrupted):
     # Tracebacks show the name by which programs import it.
     _class.__module__ = "net_mesh"
 
@@ -178,6 +201,33 @@ class Message(_Message, _Readable):
     """A message of a queue, which this program works on."""
 
     __slots__ = ()
+
+
+JobStatus = Literal["pending", "scheduled", "waiting", "running", "retrying", "completed", "failed", "cancelled"]
+
+
+class JobInfo(NamedTuple):
+    """How a job is doing. Times are those of :func:`time.time`."""
+
+    id: str
+    job_type: str
+    status: JobStatus
+    priority: Literal["low", "normal", "high", "critical"]
+    tags: List[str]
+    #: Attempts that have begun.
+    attempts: int
+    #: The progress of its last attempt, from 0 to 100.
+    percent: Optional[int]
+    #: What the attempt said about its progress.
+    message: Optional[str]
+    #: Why its last attempt failed, or why it was cancelled.
+    error: Optional[str]
+    #: The name of the worker of its last attempt.
+    worker: Optional[str]
+    created: float
+    #: When its last attempt began.
+    started: Optional[float]
+    finished: Optional[float]
 
 
 class _LogEvent(NamedTuple):

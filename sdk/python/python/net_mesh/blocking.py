@@ -26,6 +26,7 @@ from typing import (
 )
 
 from . import _native
+from ._blocking_jobs import Job as Job, Jobs as Jobs
 from ._blocking_help import Lock, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
@@ -624,7 +625,7 @@ class Daemons:
 
 
 class Cluster:
-    """A connection to a cluster: a consistent key-value store with locks, leases and queues.
+    """A connection to a cluster: a consistent key-value store with locks, leases, queues and jobs.
 
     Use it as ``with net_mesh.blocking.Cluster.connect() as kv``, which closes it at the end. In values, ``str`` and
     ``bytes`` are stored as they are, others as JSON.
@@ -700,6 +701,11 @@ class Cluster:
     def queue(self, name: str) -> Queue:
         """A queue of work, which exists as soon as it has a message."""
         return Queue(now(self._native.call_blocking("queue", name)))
+
+    @property
+    def jobs(self) -> Jobs:
+        """The jobs of the cluster: submit them, wait for their results, and list them."""
+        return Jobs(now(self._native.call_blocking("jobs")))
 
     def close(self) -> None:
         """Ends the connection. Everything that waits for an answer fails."""

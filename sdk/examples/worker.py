@@ -1,0 +1,22 @@
+"""A worker. Start it with `python worker.py`, and give it a job:
+
+aspen-cli job submit resize --data '{"width": 200}' --wait
+"""
+
+import net_mesh
+
+worker = net_mesh.Worker(slots=4)
+
+
+@worker.job("resize", retries=3, timeout=60)
+def resize(data, job):
+    width = data["width"]
+    if width <= 0:
+        raise net_mesh.DoNotRetry("the width must be positive")
+    job.log("resizing to", width)
+    job.progress(50, "scaling")
+    return {"width": width, "height": width * 3 // 4}
+
+
+if __name__ == "__main__":
+    worker.run()

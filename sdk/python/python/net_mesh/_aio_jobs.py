@@ -1,0 +1,131 @@
+"""The classes for asyncio.
+
+``_blocking_jobs.py`` is made of this file by ``sdk/python/make-blocking``: what is written here works in both.
+"""
+
+from __future__ import annotations
+
+import datetime
+from typing import Any, Literal, Optional, Sequence, Type, TypeVar, Union, overload
+
+from . import _aio, _native
+from ._json import from_json, to_json
+from ._typed import check, convert
+from ._types import JobFailed, JobInfo, JobStatus
+
+_Result = TypeVar("_Result")
+Admission = Literal["created", "duplicate", "skipped"]
+
+
+class Jobs:
+    """The jobs of a cluster. A :class:`Worker` runs them."""
+
+    def __init__(self, native: _native.Object) -> None:
+        self._native = native
+
+    async def submit(
+        self,
+        job_type: str,
+        data: Any = None,
+        *,
+        priority: Literal["low", "normal", "high", "critical"] = "normal",
+        retries: Optional[int] = None,
+        timeout: Optional[float] = None,
+        backoff: Optional[float] = None,
+        max_backoff: Optional[float] = None,
+        delay: Optional[float] = None,
+        at: Optional[datetime.datetime] = None,
+        tags: Sequence[str] = (),
+        after: Sequence[Union[Job, str]] = (),
+        if_failed: Literal["fail", "skip", "continue"] = "fail",
+        idempotency_key: Optional[str] = None,
+        order_key: Optional[str] = None,
+        skip_if_busy: bool = False,
+    ) -> Job:
+        """Stores a job with JSON data, and returns it. Times are seconds.
+
+        - ``retries``, ``timeout``, ``backoff`` and ``max_backoff`` replace the values of :meth:`Worker.job`.
+        - ``delay`` or ``at`` postpones the start.
+        - The job waits for the jobs in ``after``. If one of them fails or is cancelled, ``if_failed`` decides whether
+          this job fails, is cancelled (``skip``) or runs (``continue``).
+        - While the cluster keeps a job of this type with the same ``idempotency_key``, you get that job instead.
+        - Jobs of one type with the same ``order_key`` run one at a time, in order. With ``skip_if_busy``, you get the
+          unfinished job with this key instead of a new job.
+        """
+        policy = (retries, timeout, backoff, max_backoff)
+        start = (delay, None if at is None else at.timestamp())
+        awaited = [job.id if isinstance(job, Job) else job for job in after]
+        terms = (*start, tags, awaited, if_failed, idempotency_key, order_key, skip_if_busy)
+        id, admission = await self._native.call("submit", job_type, to_json(data), policy, priority, *terms)
+        return Job(self._native, id, admission)
+
+    def get(self, id: str) -> Job:
+        """A job by its id, such as ``resize-42``. Its methods raise :class:`NotFound` if it does not exist."""
+        return Job(self._native, id, None)
+
+    def list(
+        self, job_type: Optional[str] = None, *, status: Optional[JobStatus] = None, tag: Optional[str] = None
+    ) -> _aio.Stream[JobInfo]:
+        """The jobs that this program may see, the newest first."""
+        return _aio.Stream(self._native.call("list", job_type, status, tag))
+
+
+class Job:
+    """A job of the cluster."""
+
+    def __init__(self, native: _native.Object, id: str, admission: Optional[Admission]) -> None:
+        self._native = native
+        #: Its type and its number, such as ``resize-42``.
+        self.id = id
+        #: What :meth:`Jobs.submit` did: ``created`` the job, found a ``duplicate``, or ``skipped`` the submit.
+        self.admission: Optional[Admission] = admission
+
+    def __repr__(self) -> str:
+        return f"<Job {self.id}>"
+
+    @overload
+    async def result(self, *, timeout: Optional[float] = None) -> Any: ...
+
+    @overload
+    async def result(self, *, returns: Type[_Result], timeout: Optional[float] = None) -> _Result: ...
+
+    async def result(self, *, returns: Any = Any, timeout: Optional[float] = None) -> Any:
+        """Waits until the job is finished, also through outages, and returns its result as the type ``returns``.
+
+        Raises :class:`JobFailed` if the job has failed or was cancelled, and :class:`TimedOut` after ``timeout``
+        seconds. The job continues then.
+        """
+        check(returns)
+        info, result = await self._native.call("wait", self.id, timeout)
+        if info.status != "completed":
+            raise JobFailed.of(info)
+        what = f"the result of {self.id}"
+        return convert(from_json(result, what), returns, what)
+
+    async def status(self) -> JobInfo:
+        """How the job is doing now."""
+        return await self._native.call("status", self.id)  # type: ignore[no-any-return]
+
+    async def logs(self) -> str:
+        """What all its attempts have logged so far. The cluster keeps the newest 4 MiB."""
+        parts: _aio.Stream[str] = _aio.Stream(self._native.call("log", self.id, False))
+        return "".join([part async for part in parts])
+
+    def follow_logs(self) -> _aio.Stream[str]:
+        """Its log from the start, in parts as they come, until the job is finished."""
+        return _aio.Stream(self._native.call("log", self.id, True))
+
+    async def cancel(self, reason: Optional[str] = None) -> JobInfo:
+        """Cancels the job. A running job is cancelled once its function has stopped, or completes if that is too late.
+
+        Raises :class:`Conflict` if the job has completed or failed.
+        """
+        return await self._native.call("cancel", self.id, reason)  # type: ignore[no-any-return]
+
+    async def retry(self) -> JobInfo:
+        """Gives a failed or cancelled job all its attempts again. A job that waits for its time starts now."""
+        return await self._native.call("retry", self.id)  # type: ignore[no-any-return]
+
+    async def remove(self) -> None:
+        """Removes a finished job with its result, its log and its idempotency key."""
+        await self._native.call("remove", self.id)

@@ -17,6 +17,7 @@ mod control;
 mod coordination;
 mod daemons;
 mod dns;
+mod jobs;
 mod kv;
 mod limits;
 mod logs;
@@ -315,6 +316,16 @@ const MEASUREMENTS: &[Measurement] = &[
         name: "queue-16",
         about: "items per second that 16 workers enqueue, dequeue and acknowledge, beside single writes",
         run: coordination::queue_16,
+    },
+    Measurement {
+        name: "job-throughput",
+        about: "empty jobs per second, 16 workers in Python, three nodes, beside Celery with Redis",
+        run: jobs::throughput,
+    },
+    Measurement {
+        name: "job-latency",
+        about: "from the submit of a job to its start in Python; ms, beside Celery with Redis",
+        run: jobs::latency,
     },
     Measurement {
         name: "etcd-write-64",

@@ -6,7 +6,7 @@ mod process;
 
 pub(crate) use aspen::{AspenCluster, metric, node_program};
 pub(crate) use etcd::{EtcdCluster, free_ports, unary};
-pub(crate) use process::{Usage, interrupt, kill};
+pub(crate) use process::{Usage, children, interrupt, kill};
 
 use bytes::Bytes;
 

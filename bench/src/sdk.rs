@@ -15,14 +15,14 @@ use crate::measure::{Outcome, Plan, Series};
 const TOGETHER: usize = 64;
 
 /// Where `bench/sdk/prepare` puts the packages.
-fn prepared() -> PathBuf {
+pub(crate) fn prepared() -> PathBuf {
     let program = std::env::current_exe().unwrap();
     let mut folders = program.ancestors().map(|folder| folder.join("sdk-bench"));
     folders.find(|folder| folder.exists()).expect("run bench/sdk/prepare first")
 }
 
 /// A program of another language. It ends with this.
-struct Program {
+pub(crate) struct Program {
     process: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -36,17 +36,18 @@ impl Drop for Program {
 }
 
 impl Program {
-    fn start(script: &str, words: &[&str], config: &std::path::Path) -> Self {
+    pub(crate) fn start(script: &str, words: &[&str], config: &std::path::Path) -> Self {
         let folder = prepared();
         let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("sdk").join(script);
-        let mut command = match script.ends_with(".py") {
-            true => Command::new(folder.join("venv/bin/python")),
-            false => Command::new("node"),
+        let (mut command, source) = match script.ends_with(".py") {
+            true => (Command::new(folder.join("venv/bin/python")), source),
+            false => {
+                // Node.js looks for packages beside the program.
+                std::fs::copy(source, folder.join(script)).unwrap();
+                (Command::new("node"), folder.join(script))
+            }
         };
-        // Node.js looks for packages beside the program.
-        let copy = folder.join(script);
-        std::fs::copy(source, &copy).unwrap();
-        command.arg(copy).args(words).env("NET_CONFIG_DIR", config);
+        command.arg(source).args(words).env("NET_CONFIG_DIR", config);
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
         let input = process.stdin.take().unwrap();
@@ -60,9 +61,13 @@ impl Program {
         line.trim().to_owned()
     }
 
-    fn ask(&mut self, question: &str) -> f64 {
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    pub(crate) fn ask(&mut self, question: &str) -> f64 {
         writeln!(self.input, "{question}").unwrap();
-        self.line().parse().expect("the program answers with a rate")
+        self.line().parse().expect("the program answers with a number")
     }
 }
 

@@ -177,7 +177,7 @@ pub fn finished_jobs() -> KeyRange {
     prefix("done/")
 }
 
-/// The job that has finished with a change of the store, if the change is such.
+/// The job that a change of the store has finished; `None` for other changes.
 pub fn finished_job(change: &Change) -> Option<Job> {
     let item = change.item.as_ref().filter(|_| finished_jobs().contains(change.key.as_bytes()))?;
     Row::from_newer(item.value.clone()).ok().map(|row| row.job)

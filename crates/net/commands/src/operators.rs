@@ -85,8 +85,8 @@ pub(crate) fn unavailable(log: &str, error: LogsError) -> Failure {
         _ => return error.into(),
     };
     let message = format!(
-        "cannot use the log {log}: {why}. See its replicas with `net-mesh log status {log}`, and start those that are \
-         offline. If most of them are lost for good, run: net-mesh log recover {log} --from NODE (and first the same \
+        "cannot use the log {log}: {why}. See its replicas with `net-mesh log status {log}`, and start the offline \
+         nodes. If most of them are lost for good, run: net-mesh log recover {log} --from NODE (and first the same \
          for sys/names, if `node health` says that no replica leads it)"
     );
     Failure { message, ..error.into() }

@@ -147,7 +147,7 @@ async fn visit<M: Mesh>(mesh: &M, name: &str, wanted: (&Spec, &Group, u32)) -> R
     match find(mesh, name).await? {
         Some(found) if found.group.index == index => {
             if spec.is_running {
-                // First, so that one that has ended does not end again before it gets new shares.
+                // Hold first: an ended replica would otherwise end again before it gets new shares.
                 begin_hold(mesh, name, &found.group, group.change).await?;
             }
             follow(mesh, name, &found, wanted).await.map(|()| true)

@@ -63,7 +63,7 @@ pub(crate) struct Start {
     /// Run the scripts and commands that others send with `job run`.
     #[arg(long)]
     allow_shell: bool,
-    /// Run only those that are sent to this pool; can be repeated.
+    /// Run only the commands of this pool; can be repeated.
     #[arg(long = "pool", value_name = "NAME", value_parser = parse_pool, requires = "allow_shell")]
     pools: Vec<JobType>,
     /// Run COMMAND for the jobs of this type; can be repeated.

@@ -76,7 +76,11 @@ fn of_job(change: &Change, types: &Pattern) -> Option<Found> {
         JobStatus::Completed => EventType::JobCompleted,
         JobStatus::Failed => EventType::JobFailed,
         JobStatus::Cancelled => EventType::JobCancelled,
-        _ => return None,
+        JobStatus::Pending
+        | JobStatus::Waiting
+        | JobStatus::Scheduled
+        | JobStatus::Retrying
+        | JobStatus::Running => return None,
     };
     let id = job.id.to_string();
     let data = json!({

@@ -163,7 +163,7 @@ impl Board {
         Ok(true)
     }
 
-    /// Appends to the log of a job. A full page gets a row, and replaces the oldest one that is kept.
+    /// Appends to the log of a job. Each full page gets a row. At the limit, the oldest page is deleted.
     fn append(&mut self, row: &mut Row, bytes: &[u8]) {
         let (number, first) = (row.job.id.number, row.log_pages().end);
         let text = [&row.log_tail, bytes].concat();

@@ -23,7 +23,7 @@ enum Step {
         worker: u64,
         count: usize,
     },
-    /// Ends any attempt that ever began, also one that is long over.
+    /// Reports an outcome for a recent attempt, which may have ended already.
     Finish {
         attempt: usize,
         outcome: u8,

@@ -191,6 +191,7 @@ fn a_schedule_follows_the_wall_clock_after_an_outage() {
     // While something expires, log time does not catch up with the wall clock.
     assert_eq!(Cli::of(&node).run(&words("job submit other")).code, 0);
     node.kill();
+    // The outage. A longer one only misses more runs.
     std::thread::sleep(std::time::Duration::from_secs(4));
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);

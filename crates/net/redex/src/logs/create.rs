@@ -1,0 +1,182 @@
+//! How a log begins: its manifest goes to its replicas, and its name into the list.
+
+use std::sync::Arc;
+
+use net_node::NodeId;
+use net_types::lock;
+use rand_core::{OsRng, RngCore};
+use tokio::task::JoinSet;
+
+use super::{ANSWER_TIME, Logs, SEARCH_TIME, USUAL_REPLICAS, ask, name_of};
+use crate::manifest::FORMAT;
+use crate::names::{Change, Listed, NAMES};
+use crate::protocol::{Command, HOLD, Hold, JOIN, Look, STORAGE};
+use crate::registry::{Home, Registry};
+use crate::routing::{Known, Patience};
+use crate::store::wall_clock;
+use crate::{Log, LogsError, Manifest, Settings, admin};
+
+impl Logs {
+    /// Creates a log on the nodes that store logs and rank best for its name.
+    pub async fn create(&self, name: &str, mut settings: Settings) -> Result<Log, LogsError> {
+        let name = name_of(name)?;
+        settings = admin::settings_for(&name, settings);
+        settings.check()?;
+        let registry = match self.door().await? {
+            Ok(registry) => registry,
+            Err(door) => {
+                let command = Command::Create { log: name.clone(), settings };
+                self.ask_gate::<_, u64>(&door, "command", &command).await?;
+                return self.open(&name).await;
+            }
+        };
+        if name == NAMES {
+            return Err(LogsError::Name(format!("{NAMES:?} is the list of names")));
+        }
+        let what = format!("create {name:?}");
+        let mut patience = Patience::new(SEARCH_TIME);
+        let (nodes, home) = loop {
+            let (mut nodes, home) = (self.storage_nodes(&name), registry.home());
+            let awaited = self.awaited(&nodes);
+            let conditions = self.reconciler.conditions();
+            nodes.retain(|node| conditions.takes_work(*node));
+            let is_enough = nodes.len() >= settings.replicas.max(1);
+            let is_ready = is_enough && home.is_some() && awaited.is_empty();
+            let is_over = !is_ready && !patience.wait().await;
+            match home {
+                Some(home) if is_enough && (is_over || awaited.is_empty()) => {
+                    // Those that did not come are not waited for again.
+                    lock(&self.absent).extend(awaited);
+                    break (nodes, home);
+                }
+                _ if !is_over => {}
+                _ if is_enough => return Err(registry.no_list(&what).await),
+                _ => {
+                    let (have, need) = (nodes.len(), settings.replicas);
+                    return Err(LogsError::TooFewNodes { have, need });
+                }
+            }
+        };
+        if registry.names().get(&name).is_some() {
+            self.catch_up(registry, &what).await?;
+            if registry.names().get(&name).is_some() {
+                return Err(LogsError::Exists { name });
+            }
+        }
+        self.check_older(registry, &name).await?;
+        let wanted = if settings.replicas == 0 { USUAL_REPLICAS } else { 0 };
+        if settings.replicas == 0 {
+            let steady = self.providers(JOIN);
+            let older = self.older_nodes();
+            let stays = |node: &&NodeId| steady.contains(node) || older.contains(node);
+            // Of two replicas, both are needed; a third one helps even if it ends soon.
+            settings.replicas = match nodes.iter().filter(stays).count() {
+                0 | 2 => nodes.len().min(USUAL_REPLICAS),
+                count => count.min(USUAL_REPLICAS),
+            };
+            settings.check()?;
+        }
+        let members: Vec<NodeId> = nodes.into_iter().take(settings.replicas).collect();
+        let manifest = Manifest { wanted, ..new_manifest(&name, &members, settings, home.id) };
+        // The name comes first: without its creator, the members create the log themselves.
+        let listed =
+            Listed { manifest: Some(Box::new(manifest.clone())), ..Listed::new(&manifest) };
+        self.decide(registry, &what, &Change::Created(listed)).await?;
+        if !registry.names().has(&manifest.id) {
+            return Err(LogsError::Exists { name });
+        }
+        if let Err(error) = self.place(&manifest, &members).await {
+            self.decide(registry, &what, &Change::Removed { id: manifest.id }).await?;
+            // Dead nodes stay in the directory for a minute.
+            return Err(LogsError::Unreachable(format!(
+                "cannot {what}: too few of the nodes that are to store it answer ({error}). Try again in a minute"
+            )));
+        }
+        self.note(&manifest.id, Known { leader: members.first().copied(), members });
+        Ok(Log::new(self.clone(), name, manifest.id))
+    }
+
+    /// Refuses the name of a log that was created before there was a list, and is not in it yet.
+    async fn check_older(&self, registry: &Registry, name: &str) -> Result<(), LogsError> {
+        if !self.has_older_logs() || registry.names().get(name).is_some() {
+            return Ok(());
+        }
+        let wanted = Look { log: name.to_owned(), log_id: String::new() };
+        match self.search(&wanted).await {
+            Ok((log, _)) if log.manifest.list.is_empty() => {
+                Err(LogsError::Exists { name: name.to_owned() })
+            }
+            Ok(_) | Err(LogsError::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Has a majority of the members hold a new log. The first one, which leads, is told once enough others
+    /// have it.
+    async fn place(&self, manifest: &Manifest, members: &[NodeId]) -> Result<(), LogsError> {
+        let hold = Arc::new(Hold { manifest: manifest.clone(), is_late: false });
+        let place = |member: NodeId| {
+            let (node, hold) = (self.node.clone(), hold.clone());
+            async move {
+                let client = node.client(STORAGE).at(member).deadline(ANSWER_TIME);
+                let held = node.while_alive(member, ask::<_, ()>(&client, HOLD, &*hold)).await;
+                let silent = || LogsError::Unreachable(format!("node {member} does not answer"));
+                held.unwrap_or_else(|| Err(silent()))
+            }
+        };
+        let needed = members.len() / 2 + 1;
+        let (mut held, mut last, mut placing) = (0, None, JoinSet::new());
+        let (first, others) = members.split_first().ok_or(LogsError::Stopping)?;
+        others.iter().for_each(|member| drop(placing.spawn(place(*member))));
+        let mut is_first_told = false;
+        // As durable as an event: a majority has it, and tells those that were away.
+        while held < needed {
+            if !is_first_told && (held + 1 >= needed || placing.is_empty()) {
+                is_first_told = true;
+                placing.spawn(place(*first));
+            }
+            match placing.join_next().await {
+                Some(Ok(Ok(()))) => held += 1,
+                Some(Ok(Err(error))) => last = Some(error),
+                Some(Err(_)) => {}
+                None if is_first_told => return Err(last.unwrap_or(LogsError::Stopping)),
+                None => {}
+            }
+        }
+        placing.detach_all();
+        Ok(())
+    }
+
+    /// Begins the list of names of a new mesh, on this node.
+    pub(crate) async fn begin(&self, registry: &Registry) -> Result<(), LogsError> {
+        let own = self.node.node_id();
+        let manifest = new_manifest(NAMES, &[own], Settings::replicas(1), String::new());
+        // A lost list keeps its id, by which other nodes know it.
+        let lost = registry.home().map(|home| home.id);
+        let list = lost.clone().unwrap_or_else(|| manifest.id.clone());
+        let members = manifest.members.clone();
+        let manifest =
+            Manifest { wanted: USUAL_REPLICAS, id: list.clone(), list: list.clone(), ..manifest };
+        let store = self.store().ok_or(LogsError::Stopping)?;
+        store.hold(Hold { manifest, is_late: false }).await?;
+        if lost.is_some() {
+            store.find(NAMES, &list)?.running()?.continue_alone().await?;
+        }
+        registry.settle(Home { id: list, members, version: [0; 3] }).await
+    }
+}
+
+fn new_manifest(name: &str, members: &[NodeId], settings: Settings, list: String) -> Manifest {
+    let mut id = [0; 16];
+    OsRng.fill_bytes(&mut id);
+    Manifest {
+        format: FORMAT,
+        id: data_encoding::HEXLOWER.encode(&id),
+        name: name.to_owned(),
+        members: members.iter().map(|node| node.0).collect(),
+        created_ms: wall_clock().0,
+        settings,
+        list,
+        ..Manifest::default()
+    }
+}

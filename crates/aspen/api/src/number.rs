@@ -46,6 +46,10 @@ pub mod family {
     pub const SCHEDULE: u16 = 710;
     /// Hooks.
     pub const HOOK: u16 = 720;
+    /// Repositories, issues and patches.
+    pub const FORGE: u16 = 730;
+    /// Pipelines.
+    pub const CI: u16 = 740;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -71,6 +75,8 @@ pub mod family {
             JOB => "the job service",
             SCHEDULE => "the schedule service",
             HOOK => "the hook service",
+            FORGE => "the forge",
+            CI => "the pipeline service",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

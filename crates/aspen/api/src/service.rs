@@ -120,6 +120,18 @@ pub struct Caller {
     pub reach: Option<KeySet>,
     /// Whether a service of another member asks. It sees the store itself, without plugins before it.
     pub is_service: bool,
+    /// The token in the request, for services with rights of their own. The node may not have checked it.
+    pub token: Option<ShownToken>,
+}
+
+/// The record of a token. It is a secret, so `Debug` leaves it out.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ShownToken(pub Bytes);
+
+impl core::fmt::Debug for ShownToken {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("ShownToken(redacted)")
+    }
 }
 
 impl Caller {

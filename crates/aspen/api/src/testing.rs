@@ -18,7 +18,13 @@ impl Guard for OpenGuard {
         _: &dyn Fn() -> Needs<'r>,
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
         Ok((
-            Caller { origin, request_id: frame.request_id.some(), reach: None, is_service: false },
+            Caller {
+                origin,
+                request_id: frame.request_id.some(),
+                reach: None,
+                is_service: false,
+                token: frame.token.clone().map(crate::service::ShownToken),
+            },
             None,
         ))
     }

@@ -5,7 +5,7 @@ use aspen_api::{
 };
 use thiserror::Error;
 
-use crate::Capability;
+use crate::{Capability, Role};
 
 /// What a token does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -24,6 +24,16 @@ impl Grant {
     /// Whether it allows everything.
     pub fn is_admin(&self) -> bool {
         self.0.contains(&Capability::ClusterAdmin {})
+    }
+
+    /// Whether it gives a role in a repository.
+    pub fn allows_repo(&self, role: Role, repo: &str) -> bool {
+        self.0.iter().any(|own| own.allows_repo(role, repo))
+    }
+
+    /// Whether it allows jobs that run commands.
+    pub fn allows_commands(&self) -> bool {
+        self.0.iter().any(|own| own.contains(&Capability::Shell {}))
     }
 
     /// The policies of the secrets system that hold for it.

@@ -3,15 +3,27 @@
 use core::fmt;
 use core::str::FromStr;
 
-use aspen_api::{Action, Key, KeyRange, Prefix, WASM_JOBS, runs_commands};
+use aspen_api::{Action, Key, KeyRange, Prefix, WASM_JOBS, numbers, runs_commands};
 use thiserror::Error;
 
-use crate::limits::MAX_POLICY_NAME_BYTES;
+use crate::limits::{MAX_POLICY_NAME_BYTES, MAX_REPO_NAME_BYTES};
+
+numbers! {
+    /// What a person may do with a repository. Each role includes the roles before it.
+    pub enum Role {
+        /// Clones, and reads issues, patches and pipelines.
+        Read = 0 as "read",
+        /// Pushes, writes issues and patches, approves and merges.
+        Write = 1 as "write",
+        /// Creates and removes the repository, and changes its settings.
+        Admin = 2 as "admin",
+    }
+}
 
 aspen_api::choice! {
     /// One thing that a token allows. Text: `read:PREFIX`, `write:PREFIX`, `delete:PREFIX`, `full:PREFIX`,
     /// `log-read:PREFIX`, `log-write:PREFIX`, `log-full:PREFIX`, `daemon:PREFIX`, `policy:NAME`, `job:PREFIX`,
-    /// `worker:PREFIX`, `shell`, `admin`, `delegate`.
+    /// `worker:PREFIX`, `shell`, `repo-read:NAME`, `repo-write:NAME`, `repo-admin:NAME`, `admin`, `delegate`.
     ///
     /// A prefix names the keys that start with it, but none under a reserved prefix of the cluster:
     /// those need [`Capability::ClusterAdmin`]. Logs, daemons and jobs have prefixes of their own.
@@ -77,6 +89,13 @@ aspen_api::choice! {
         } = 14,
         /// Submits, schedules, reads and changes jobs that run commands.
         Shell {} = 15,
+        /// A role in repositories.
+        Repo {
+            /// The role.
+            role: Role,
+            /// One repository, such as `team/app`; all of a team, such as `team/`; or all, if it is empty.
+            scope: String [MAX_REPO_NAME_BYTES],
+        } = 16,
     }
 }
 
@@ -97,6 +116,7 @@ impl Capability {
             | Self::Policy { .. }
             | Self::Job { .. }
             | Self::Worker { .. }
+            | Self::Repo { .. }
             | Self::Shell {} => None,
         }
     }
@@ -113,6 +133,7 @@ impl Capability {
             | Self::Policy { .. }
             | Self::Job { .. }
             | Self::Worker { .. }
+            | Self::Repo { .. }
             | Self::Shell {} => return None,
             Self::Full { prefix } => (prefix, action),
             Self::Read { prefix } => (prefix, Action::Read),
@@ -165,6 +186,14 @@ impl Capability {
         prefix.as_text().is_some_and(covers)
     }
 
+    /// Whether this gives a role in a repository, or in all repositories of a scope. `team/app` does not cover
+    /// `team/app2`.
+    pub(crate) fn allows_repo(&self, wanted: Role, repo: &str) -> bool {
+        let Self::Repo { role, scope } = self else { return *self == Self::ClusterAdmin {} };
+        let is_group = scope.is_empty() || scope.ends_with('/');
+        *role >= wanted && (scope == repo || is_group && repo.starts_with(scope))
+    }
+
     /// Whether a token with this may hand on `other`.
     pub fn contains(&self, other: &Self) -> bool {
         match other {
@@ -180,6 +209,7 @@ impl Capability {
             Self::LogWrite { prefix } => self.allows_logs(Action::Write, prefix),
             Self::LogFull { prefix } => self.allows_logs(Action::Delete, prefix),
             Self::Daemon { prefix } => self.allows_daemons(prefix),
+            Self::Repo { role, scope } => self.allows_repo(*role, scope),
             Self::Policy { .. } | Self::Shell {} => *self == Self::ClusterAdmin {} || self == other,
             Self::Job { prefix } => match self {
                 Self::Job { .. } if prefix.as_text() == Some(WASM_JOBS) => self == other,
@@ -209,6 +239,7 @@ impl fmt::Display for Capability {
             Self::Job { prefix } => write!(f, "job:{prefix}"),
             Self::Worker { prefix } => write!(f, "worker:{prefix}"),
             Self::Shell {} => f.write_str("shell"),
+            Self::Repo { role, scope } => write!(f, "repo-{}:{scope}", role.name()),
             Self::ClusterAdmin {} => f.write_str("admin"),
             Self::Delegate {} => f.write_str("delegate"),
         }
@@ -220,7 +251,8 @@ impl fmt::Display for Capability {
 #[error(
     "no capability: {0:?}; for keys, write read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX; for logs, \
      log-read:PREFIX, log-write:PREFIX or log-full:PREFIX; for daemons, daemon:PREFIX; for secrets, \
-     policy:NAME; for jobs, job:PREFIX, worker:PREFIX or shell; or admin or delegate"
+     policy:NAME; for jobs, job:PREFIX, worker:PREFIX or shell; for repositories, repo-read:NAME, \
+     repo-write:NAME or repo-admin:NAME; or admin or delegate"
 )]
 pub struct CapabilityError(String);
 
@@ -230,6 +262,12 @@ impl FromStr for Capability {
     fn from_str(text: &str) -> Result<Self, CapabilityError> {
         let error = || CapabilityError(text.to_owned());
         let scoped = text.split_once(':').map(|(kind, prefix)| (kind, prefix.parse::<Prefix>()));
+        let repo = |role, scope: Prefix| match scope.as_text() {
+            Some(scope) if scope.len() <= MAX_REPO_NAME_BYTES => {
+                Ok(Self::Repo { role, scope: scope.to_ascii_lowercase() })
+            }
+            _ => Err(error()),
+        };
         match (text, scoped) {
             ("admin", _) => Ok(Self::ClusterAdmin {}),
             ("delegate", _) => Ok(Self::Delegate {}),
@@ -253,6 +291,9 @@ impl FromStr for Capability {
                 "log-write" => Ok(Self::LogWrite { prefix }),
                 "log-full" => Ok(Self::LogFull { prefix }),
                 "daemon" => Ok(Self::Daemon { prefix }),
+                "repo-read" => repo(Role::Read, prefix),
+                "repo-write" => repo(Role::Write, prefix),
+                "repo-admin" => repo(Role::Admin, prefix),
                 "job" => Ok(Self::Job { prefix }),
                 "worker" => Ok(Self::Worker { prefix }),
                 _ => Err(error()),

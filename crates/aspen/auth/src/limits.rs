@@ -10,3 +10,7 @@ pub const MAX_FACT_VALUE_BYTES: usize = 1 << 10;
 pub const MAX_DELEGATION_DEPTH: u8 = 8;
 /// Bytes of the name of a policy.
 pub const MAX_POLICY_NAME_BYTES: usize = 128;
+/// Bytes of the name of a repository.
+pub const MAX_REPO_NAME_BYTES: usize = 128;
+/// Bytes of the name of a token's holder. A delegated token has one such name for each hand.
+pub const MAX_HOLDER_NAME_BYTES: usize = 40;

@@ -18,12 +18,16 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::Capability;
-use crate::limits::{MAX_FACT_NAME_BYTES, MAX_FACT_VALUE_BYTES, MAX_TOKEN_FACTS};
+use crate::limits::{
+    MAX_FACT_NAME_BYTES, MAX_FACT_VALUE_BYTES, MAX_HOLDER_NAME_BYTES, MAX_TOKEN_FACTS,
+};
 
 const PREFIX: &str = "aspentoken";
 const DOMAIN: &[u8] = b"aspen-token-v1";
 const VERSION: u8 = 1;
 const NONCE_BYTES: usize = 16;
+/// The fact with the name of the holder.
+const HOLDER: &str = "name";
 
 /// Why something is not a token, or cannot become one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -40,6 +44,11 @@ pub enum TokenError {
     /// It would be longer than a request may carry.
     #[error("the token would have {0} bytes; at most {MAX_TOKEN_BYTES} are allowed")]
     TooLong(usize),
+    /// The name of its holder is invalid.
+    #[error(
+        "invalid name: use 1 to {MAX_HOLDER_NAME_BYTES} small letters, digits and the characters . _ - @"
+    )]
+    Name,
 }
 
 aspen_api::choice! {
@@ -111,6 +120,27 @@ impl Claims {
             facts: Vec::new(),
         }
     }
+
+    /// The same claims with the name of their holder, such as `alice`.
+    pub fn named(mut self, holder: &str) -> Result<Self, TokenError> {
+        if !is_holder_name(holder) {
+            return Err(TokenError::Name);
+        }
+        self.facts.retain(|fact| fact.name != HOLDER);
+        self.facts.push(Fact { name: HOLDER.to_owned(), value: holder.to_owned().into() });
+        Ok(self)
+    }
+
+    /// The name of the holder, if the issuer gave a valid one.
+    pub fn holder(&self) -> Option<&str> {
+        let fact = self.facts.iter().find(|fact| fact.name == HOLDER)?;
+        str::from_utf8(&fact.value).ok().filter(|name| is_holder_name(name))
+    }
+}
+
+fn is_holder_name(name: &str) -> bool {
+    let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-' | b'@');
+    (1..=MAX_HOLDER_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_plain)
 }
 
 /// Names a token: BLAKE3 of its record.
@@ -159,10 +189,18 @@ impl Token {
     /// Signs claims; `issuer` becomes theirs.
     pub fn sign(issuer: &EntityKeypair, claims: Claims) -> Result<Self, TokenError> {
         let claims = Claims { issuer: issuer.entity_id(), ..claims };
+        Self::sign_with(claims, |domain, record| issuer.sign(domain, record))
+    }
+
+    /// Signs claims with a function that has the key of their issuer, and takes a domain and a statement.
+    pub fn sign_with(
+        claims: Claims,
+        sign: impl FnOnce(&'static [u8], &[u8]) -> [u8; SIGNATURE_BYTES],
+    ) -> Result<Self, TokenError> {
         claims.check()?;
         let mut record = Vec::new();
         claims.put(&mut record);
-        let signature = issuer.sign(DOMAIN, &record);
+        let signature = sign(DOMAIN, &record);
         record.extend_from_slice(&signature);
         match record.len() {
             len if len > MAX_TOKEN_BYTES => Err(TokenError::TooLong(len)),

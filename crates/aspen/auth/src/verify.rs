@@ -45,6 +45,9 @@ pub struct Verified {
     pub valid: (u64, u64),
     /// The trusted issuer at the end of the chain.
     pub root: EntityId,
+    /// Who holds it: the name that the trusted issuer gave, or `token-` and the start of that token's id. Names
+    /// in delegated tokens follow after `/`, so a holder cannot take the name of another person.
+    pub holder: String,
 }
 
 /// Whom to trust, and when and by whom a token is used.
@@ -96,6 +99,7 @@ impl Verifier<'_> {
             chain: chain.iter().map(Token::id).collect(),
             valid,
             root: root.issuer,
+            holder: holder(&chain),
         })
     }
 
@@ -119,6 +123,15 @@ impl Token {
     pub fn narrows(&self, parent: &Token) -> Result<(), Rejection> {
         is_narrower(self, parent)
     }
+}
+
+/// See [`Verified::holder`]. The chain ends with the token of the trusted issuer.
+fn holder(chain: &[Token]) -> String {
+    let names = chain.iter().rev().enumerate().filter_map(|(hand, token)| {
+        let unnamed = || (hand == 0).then(|| format!("token-{:.8}", token.id().to_string()));
+        token.claims().holder().map(str::to_owned).or_else(unnamed)
+    });
+    names.collect::<Vec<_>>().join("/")
 }
 
 /// Whether `parent` let its holder hand on `child`.

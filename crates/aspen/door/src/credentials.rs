@@ -12,6 +12,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use data_encoding::BASE64;
 use thiserror::Error;
 
 use crate::refusal::Refusal;
@@ -56,6 +57,25 @@ impl Credentials {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.parse(),
             _ => Err(CredentialsError::Scheme),
         }
+    }
+
+    /// Like [`Credentials::of`], and also the password of `Authorization: Basic` (RFC 7617), which git and
+    /// browsers send. The user name is ignored.
+    ///
+    /// Browsers send such a password by themselves, so use this only where a form cannot change anything.
+    pub fn or_password(headers: &HeaderMap) -> Result<Self, CredentialsError> {
+        let header = headers.get(AUTHORIZATION).and_then(|header| header.to_str().ok());
+        let basic = header.and_then(|header| header.trim().split_once(' '));
+        let Some((_, encoded)) = basic.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
+        else {
+            return Self::of(headers);
+        };
+        if headers.get_all(AUTHORIZATION).iter().count() > 1 {
+            return Err(CredentialsError::Several);
+        }
+        let pair = BASE64.decode(encoded.trim().as_bytes()).map_err(|_| TokenError::Foreign)?;
+        let pair = String::from_utf8(pair).map_err(|_| TokenError::Foreign)?;
+        pair.split_once(':').ok_or(TokenError::Foreign)?.1.parse()
     }
 
     /// The token in the headers of an HTTP request.

@@ -1,5 +1,6 @@
 //! The systems of a node. Each is a crate with its settings and a function that makes a part of the node.
 
+mod forge;
 #[cfg(test)]
 mod visits;
 
@@ -35,6 +36,7 @@ systems! {
     aspen_jobs::part,
     aspen_schedules::part,
     aspen_hooks_server::part,
+    forge::part,
     aspen_s3::part,
     aspen_etcd::part,
     aspen_vault::part,

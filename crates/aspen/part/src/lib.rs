@@ -6,10 +6,12 @@
 //! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that programs which
 //! use the requests of a system link no HTTP server.
 
+mod any_store;
 mod part;
 mod site;
 pub mod testing;
 
+pub use any_store::AnyStore;
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Referrer, Referrers};
 pub use site::{Signer, Site, TokenCheck, TokenPolicy};

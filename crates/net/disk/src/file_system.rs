@@ -119,11 +119,18 @@ impl Disk for FsDisk {
     }
 
     fn usage(&self) -> io::Result<DiskUsage> {
-        let stat = statvfs(&self.path)?;
+        DiskUsage::of(&self.path)
+    }
+}
+
+impl DiskUsage {
+    /// The space of the medium that holds a file or a folder.
+    pub fn of(path: &Path) -> io::Result<Self> {
+        let stat = statvfs(path)?;
         let blocks = |n: u64| n.saturating_mul(stat.f_frsize);
         // Blocks reserved for root are neither usable nor part of what can fill up.
         let reserved = stat.f_bfree.saturating_sub(stat.f_bavail);
-        Ok(DiskUsage {
+        Ok(Self {
             total_bytes: blocks(stat.f_blocks.saturating_sub(reserved)),
             available_bytes: blocks(stat.f_bavail),
         })

@@ -123,6 +123,7 @@ impl Guard for Gate {
             }
             _ => {
                 let caller = Caller {
+                    token: None,
                     origin,
                     request_id: frame.request_id.some(),
                     reach: None,

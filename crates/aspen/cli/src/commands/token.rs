@@ -74,12 +74,15 @@ pub(crate) struct Issue {
     pub(crate) key_file: PathBuf,
     /// A capability: read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX for keys; log-read:PREFIX,
     /// log-write:PREFIX or log-full:PREFIX for logs; daemon:PREFIX; job:PREFIX, worker:PREFIX or shell for
-    /// jobs; admin or delegate. Repeat it for more.
+    /// jobs; repo-read:NAME, repo-write:NAME or repo-admin:NAME; admin or delegate. Repeat it for more.
     #[arg(long = "capability", value_name = "CAPABILITY", required = true)]
     pub(crate) capabilities: Vec<Capability>,
     /// Who may use it: an entity id, or `bearer` for any holder.
     #[arg(long, value_name = "WHO", default_value = "bearer", value_parser = parse_audience)]
     pub(crate) audience: Audience,
+    /// The name of its holder, which pushes and reviews show.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
     /// Time until it expires, like 90s, 12h or 30d.
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = parse_life)]
     pub(crate) expires_in: Duration,
@@ -148,6 +151,12 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
             expires_at,
         )
     };
+    let claims = match &issue.name {
+        Some(name) => {
+            claims.named(name).map_err(|error| Failure::usage(format!("--name: {error}")))?
+        }
+        None => claims,
+    };
     let token = match parent {
         Some(parent) => parent.delegate(&keypair, claims),
         None => Token::sign(&keypair, claims),
@@ -193,6 +202,7 @@ fn described(token: &Token) -> Value {
     json!({
         "token_id": token.id().to_string(),
         "issuer": claims.issuer.to_string(),
+        "name": claims.holder(),
         "audience": audience,
         "capabilities": capabilities,
         "issued_at": claims.issued_at,

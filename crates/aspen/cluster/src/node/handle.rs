@@ -7,7 +7,7 @@ use aspen_api::cluster::{
     ClusterMember, ClusterStateResult, Done, Machine, MembersResult, SnapshotResult,
 };
 use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
-use aspen_api::service::{BoxFuture, Caller, Confirmation, Guard, Origin};
+use aspen_api::service::{BoxFuture, Caller, Confirmation, Guard, Origin, ShownToken};
 use aspen_api::{
     ApiError, ErrorCode, Kind, Level, MemberId, Needs, RequestFrame, Response, Revision,
 };
@@ -306,7 +306,8 @@ impl Guard for ClusterNode {
         let Permit { reach, tokens } = config.authorizer.authorize(&call, needs)?;
         let is_service = call.is_service(frame)?;
         let request_id = call.request_id(frame, is_service);
-        let caller = Caller { origin, request_id, reach, is_service };
+        let caller =
+            Caller { origin, request_id, reach, is_service, token: token.cloned().map(ShownToken) };
         if tokens.is_empty() {
             return Ok((caller, None));
         }

@@ -38,7 +38,7 @@ impl Admin {
 
     fn caller(&self, counter: u64) -> Caller {
         let request_id = Some(RequestId { client: ClientId([1; 16]), counter, since: Revision(0) });
-        Caller { origin: Origin::Process, request_id, reach: None, is_service: false }
+        Caller { origin: Origin::Process, request_id, reach: None, is_service: false, token: None }
     }
 
     fn next(&self) -> Caller {

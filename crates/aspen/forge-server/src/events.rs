@@ -1,0 +1,66 @@
+//! What the forge tells pipelines.
+//!
+//! An event is a row, written by the transaction that causes it. So no push is missed, whoever leads. The service
+//! that starts pipelines deletes the row.
+
+use aspen_api::{Key, KeyRange, numbers, record};
+use aspen_forge::{Holder, Oid, RefName, RepoId, RepoName};
+
+use crate::rows;
+
+/// The file of a repository that defines its pipeline. A push causes an event only if its commit has this file.
+pub const PIPELINE_FILE: &str = ".aspen/ci.json";
+
+const EVENTS: &str = "forge:event/";
+
+numbers! {
+    /// Why there is an event.
+    pub enum Cause {
+        /// A push has changed a branch or a tag.
+        Push = 0 as "push",
+        /// A merge has changed a branch.
+        Merge = 1 as "merge",
+        /// A patch was opened, or has a new head. Nobody has approved that commit.
+        Patch = 2 as "patch",
+        /// A person has approved the head of a patch.
+        Approval = 3 as "approval",
+    }
+}
+
+record! {
+    /// A commit that may need a pipeline.
+    pub struct Event {
+        /// The repository. It may have been removed since, and another one may have its name.
+        pub repo: RepoName,
+        /// Its id.
+        pub repo_id: RepoId,
+        /// Why.
+        pub cause: Cause,
+        /// The ref that changed. For a patch or an approval, the base of the patch.
+        pub ref_name: RefName,
+        /// The object that this ref named before, if any. For a patch or an approval, the commit of the base.
+        pub before: Option<Oid>,
+        /// The commit; never an annotated tag.
+        pub commit: Oid,
+        /// The patch, unless the cause is a push.
+        pub patch: Option<u64>,
+        /// Who pushed, merged or approved.
+        pub actor: Holder,
+        /// Whether that person's token had the capability `shell`.
+        pub may_run_commands: bool,
+        /// When, in Unix milliseconds.
+        pub time_ms: u64,
+    }
+}
+
+impl Event {
+    /// The keys of all events. Those of one repository sort in the order in which they happened.
+    pub fn keys() -> KeyRange {
+        rows::under(EVENTS)
+    }
+
+    /// The key of an event. `after` is the revision of the repository's row before the transaction.
+    pub(crate) fn key(&self, after: u64, index: usize) -> Key {
+        rows::key(format!("{EVENTS}{after:016x}/{}/{index:04x}", self.repo_id))
+    }
+}

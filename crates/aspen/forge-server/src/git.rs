@@ -1,0 +1,337 @@
+//! Runs the installed `git`.
+//!
+//! Invariants: git reads no settings of the machine or its user, and no variable of the node but `PATH`; the number
+//! of processes, their time and their output are bounded; a process ends when its caller is dropped.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode};
+use aspen_forge::Oid;
+use bytes::{Bytes, BytesMut};
+use futures_util::{Stream, stream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::limits::{
+    GIT_COMMAND_TIME, GIT_PACK_TIME, GIT_QUEUE_TIME, MAX_GIT_ALLOCATION_BYTES,
+    MAX_GIT_OUTPUT_BYTES, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS,
+};
+use crate::{Answer, unavailable};
+
+/// The first version with `merge-tree --write-tree`.
+const OLDEST: (u32, u32) = (2, 38);
+/// Bytes of git's error output that are kept.
+const ERROR_BYTES: usize = 4 << 10;
+
+/// The git of a node, and the turns of its processes.
+pub(crate) struct Program {
+    path: OnceCell<PathBuf>,
+    processes: Arc<Semaphore>,
+    fetches: Arc<Semaphore>,
+    pub(crate) pushes: Arc<Semaphore>,
+}
+
+impl Default for Program {
+    fn default() -> Self {
+        let turns = |count| Arc::new(Semaphore::new(count));
+        Self {
+            path: OnceCell::new(),
+            processes: turns(MAX_GIT_PROCESSES),
+            fetches: turns(MAX_GIT_TRANSFERS),
+            pushes: turns(MAX_GIT_TRANSFERS),
+        }
+    }
+}
+
+impl Program {
+    /// Where git is. `FEATURE_DISABLED` until one is installed that is new enough.
+    pub(crate) async fn path(&self) -> Answer<&PathBuf> {
+        self.path.get_or_try_init(find).await
+    }
+}
+
+async fn find() -> Answer<PathBuf> {
+    let missing = |found: &str| {
+        let (major, minor) = OLDEST;
+        let text = format!(
+            "repositories need git {major}.{minor} or newer on every member, and this node has {found}; install git"
+        );
+        ApiError::new(ErrorCode::FeatureDisabled, text)
+    };
+    let runs = |file: &PathBuf| {
+        file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    let files = std::env::split_paths(&folders).map(|folder| folder.join("git"));
+    let path = files.filter(|file| file.is_absolute()).find(runs).ok_or_else(|| missing("none"))?;
+    let output = Command::new(&path).arg("version").output().await.map_err(|_| missing("none"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut numbers = text.split([' ', '.']).filter_map(|word| word.trim().parse().ok());
+    match numbers.next().zip(numbers.next()) {
+        Some(version) if version >= OLDEST => Ok(path),
+        _ => Err(missing(text.trim())),
+    }
+}
+
+/// Waits for a turn. `AT_CAPACITY` if none comes in time.
+pub(crate) async fn turn(turns: &Arc<Semaphore>) -> Answer<OwnedSemaphorePermit> {
+    let turn = timeout(GIT_QUEUE_TIME, turns.clone().acquire_owned()).await;
+    turn.ok().and_then(Result::ok).ok_or_else(|| {
+        let text =
+            "this node runs as many git processes as it may; try again, or use another member";
+        ApiError::new(ErrorCode::AtCapacity, text)
+    })
+}
+
+/// Git in one bare repository.
+#[derive(Clone)]
+pub struct Git {
+    pub(crate) program: Arc<Program>,
+    pub(crate) folder: PathBuf,
+    /// The folder that gets new objects in place of the repository.
+    pub(crate) quarantine: Option<PathBuf>,
+}
+
+/// A git command that has not started yet.
+pub struct GitCall {
+    git: Git,
+    arguments: Vec<std::ffi::OsString>,
+    variables: Vec<(&'static str, String)>,
+    input: Bytes,
+    files: (Option<File>, Option<File>),
+    limit: usize,
+    time: Duration,
+}
+
+/// What a git command did.
+#[derive(Debug)]
+pub struct GitOutput {
+    /// Its exit code; `None` if it was stopped.
+    pub code: Option<i32>,
+    /// Its output, up to the limit.
+    pub stdout: Vec<u8>,
+    /// Whether it had more output, and was stopped for that.
+    pub is_truncated: bool,
+    /// The start of its error output, without the node's paths.
+    pub stderr: String,
+}
+
+impl Git {
+    /// A command such as `["log", "-1"]`. Put `--end-of-options` before arguments that callers choose, and `--`
+    /// before paths. Paths are never patterns.
+    pub fn call(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> GitCall {
+        GitCall {
+            git: self.clone(),
+            arguments: arguments.into_iter().map(|word| word.as_ref().to_owned()).collect(),
+            variables: Vec::new(),
+            input: Bytes::new(),
+            files: (None, None),
+            limit: MAX_GIT_OUTPUT_BYTES,
+            time: GIT_COMMAND_TIME,
+        }
+    }
+
+    /// Id and type of the object that each name stands for, such as `main^{commit}` or `main:README.md`; `None`
+    /// if there is no such object.
+    pub async fn objects(&self, names: &[String]) -> Answer<Vec<Option<(Oid, String)>>> {
+        let line = |name: &String| match name.contains(['\n', '\r', '\0']) {
+            true => "\n".to_owned(),
+            false => format!("{name}\n"),
+        };
+        let call = self.call(["cat-file", "--batch-check=%(objectname) %(objecttype)"]);
+        let text = call.input(names.iter().map(line).collect::<String>()).text().await?;
+        let object = |line: &str| {
+            let (id, kind) = line.split_once(' ')?;
+            let is_found = ["commit", "tree", "blob", "tag"].contains(&kind);
+            Some((id.parse().ok().filter(|_| is_found)?, kind.to_owned()))
+        };
+        let mut lines = text.lines();
+        Ok(names.iter().map(|_| lines.next().and_then(object)).collect())
+    }
+
+    /// The newest commit in the history of both commits; `None` if their histories are unrelated.
+    pub async fn merge_base(&self, one: Oid, other: Oid) -> Answer<Option<Oid>> {
+        let output = self.call(["merge-base", &one.to_string(), &other.to_string()]).run().await?;
+        match output.code {
+            Some(1) => Ok(None),
+            _ => output.oid().map(Some),
+        }
+    }
+}
+
+impl GitOutput {
+    /// The output of a command that succeeded and was not cut.
+    pub fn checked(self) -> Answer<Vec<u8>> {
+        match (self.is_truncated, self.code) {
+            (true, _) => Err(crate::too_large("git has more output than the node keeps in memory")),
+            (false, Some(0)) => Ok(self.stdout),
+            (false, _) if self.stderr.contains("No space left on device") => {
+                Err(crate::file_error(io::ErrorKind::StorageFull.into()))
+            }
+            (false, _) => {
+                let text = format!("git failed: {}", self.stderr);
+                Err(ApiError::new(ErrorCode::InternalError, text))
+            }
+        }
+    }
+
+    /// The object id in the first line of such a command.
+    pub fn oid(self) -> Answer<Oid> {
+        let text = String::from_utf8_lossy(&self.checked()?).into_owned();
+        let oid = text.lines().next().and_then(|line| line.parse().ok());
+        oid.ok_or_else(|| ApiError::new(ErrorCode::InternalError, "git printed no object id"))
+    }
+}
+
+impl GitCall {
+    /// Gives the command bytes as its input.
+    #[must_use]
+    pub fn input(self, input: impl Into<Bytes>) -> Self {
+        Self { input: input.into(), ..self }
+    }
+
+    /// Gives the command a file as its input.
+    pub(crate) fn input_file(mut self, file: File) -> Self {
+        self.files.0 = Some(file);
+        self
+    }
+
+    /// Sends the output of the command to a file.
+    pub(crate) fn output_file(mut self, file: File) -> Self {
+        self.files.1 = Some(file);
+        self
+    }
+
+    /// Sets an environment variable.
+    pub(crate) fn variable(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.variables.push((name, value.into()));
+        self
+    }
+
+    /// Stops the command after so many bytes of output, instead of 16 MiB.
+    #[must_use]
+    pub fn limit(self, limit: usize) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// Stops the command after this time, instead of 20 seconds.
+    #[must_use]
+    pub fn within(self, time: Duration) -> Self {
+        Self { time, ..self }
+    }
+
+    async fn spawn(&mut self) -> Answer<Child> {
+        let Git { program, folder, quarantine } = &self.git;
+        let mut command = Command::new(program.path().await?);
+        command.args(&self.arguments).env_clear();
+        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path))).env("GIT_DIR", folder);
+        command.envs([("LC_ALL", "C"), ("GIT_CONFIG_NOSYSTEM", "1"), ("GIT_ATTR_NOSYSTEM", "1")]);
+        command.envs([("GIT_NO_REPLACE_OBJECTS", "1"), ("GIT_LITERAL_PATHSPECS", "1")]);
+        command.env("GIT_ALLOC_LIMIT", MAX_GIT_ALLOCATION_BYTES.to_string());
+        command.envs(self.variables.iter().cloned());
+        command.envs(quarantine.iter().map(|folder| ("GIT_OBJECT_DIRECTORY", folder)));
+        let stdio = |file: Option<File>| file.map_or_else(Stdio::piped, Stdio::from);
+        command.stdin(stdio(self.files.0.take())).stdout(stdio(self.files.1.take()));
+        let started = command.stderr(Stdio::piped()).kill_on_drop(true).spawn();
+        let mut child =
+            started.map_err(|error| unavailable(format!("cannot start git: {error}")))?;
+        if let Some(mut stdin) = child.stdin.take().filter(|_| !self.input.is_empty()) {
+            let input = std::mem::take(&mut self.input);
+            // If git stops reading, its exit code says why.
+            tokio::spawn(async move { stdin.write_all(&input).await });
+        }
+        Ok(child)
+    }
+
+    /// Runs the command. Its failure is no error. `TOO_LARGE` if its time runs out; `AT_CAPACITY` if too many
+    /// others run.
+    pub async fn run(mut self) -> Answer<GitOutput> {
+        let _turn = turn(&self.git.program.processes).await?;
+        let mut child = self.spawn().await?;
+        let (stdout, errors) = (child.stdout.take(), errors(&mut child, &self.git.folder));
+        let finished = async {
+            let mut stdout = read_up_to(stdout, self.limit.saturating_add(1)).await?;
+            if stdout.len() > self.limit {
+                stdout.truncate(self.limit);
+                return Ok(GitOutput {
+                    code: None,
+                    stdout,
+                    is_truncated: true,
+                    stderr: String::new(),
+                });
+            }
+            let (code, stderr) = (child.wait().await?.code(), errors.await.unwrap_or_default());
+            Ok::<_, io::Error>(GitOutput { code, stdout, is_truncated: false, stderr })
+        };
+        let seconds = self.time.as_secs();
+        let late = |_| crate::too_large(format!("git did not finish within {seconds} seconds"));
+        timeout(self.time, finished).await.map_err(late)?.map_err(crate::file_error)
+    }
+
+    /// The output of the command, which must succeed.
+    pub async fn bytes(self) -> Answer<Vec<u8>> {
+        self.run().await?.checked()
+    }
+
+    /// The same as text, in which invalid UTF-8 is replaced.
+    pub async fn text(self) -> Answer<String> {
+        Ok(String::from_utf8_lossy(&self.bytes().await?).into_owned())
+    }
+
+    /// The output as it comes, without a limit on its size and for up to an hour. It ends with an error if the
+    /// command fails. The command counts among the node's fetches.
+    pub async fn stream(
+        mut self,
+    ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
+        let turn = turn(&self.git.program.fetches).await?;
+        let mut child = self.spawn().await?;
+        let (errors, deadline) =
+            (errors(&mut child, &self.git.folder), Instant::now() + GIT_PACK_TIME);
+        Ok(stream::try_unfold((child, errors, turn), move |(mut child, errors, turn)| async move {
+            let mut piece = BytesMut::with_capacity(64 << 10);
+            if let Some(stdout) = &mut child.stdout
+                && Instant::now() < deadline
+                && timeout_at(deadline, stdout.read_buf(&mut piece)).await?? > 0
+            {
+                return Ok(Some((piece.freeze(), (child, errors, turn))));
+            }
+            if timeout_at(deadline, child.wait()).await??.success() && Instant::now() < deadline {
+                return Ok(None);
+            }
+            let error = errors.await.unwrap_or_default();
+            tracing::debug!(error, "git failed during a transfer");
+            Err(io::Error::other(error))
+        }))
+    }
+}
+
+async fn read_up_to(pipe: Option<impl AsyncRead + Unpin>, limit: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe {
+        pipe.take(limit as u64).read_to_end(&mut bytes).await?;
+    }
+    Ok(bytes)
+}
+
+/// Reads the error output of a process to its end, so that the process never waits for it.
+fn errors(child: &mut Child, repository: &Path) -> tokio::task::JoinHandle<String> {
+    let mut pipe = child.stderr.take();
+    let hidden = repository.parent().unwrap_or(repository).to_string_lossy().into_owned();
+    tokio::spawn(async move {
+        let start = read_up_to(pipe.as_mut(), ERROR_BYTES).await.unwrap_or_default();
+        if let Some(rest) = &mut pipe {
+            // The start is all that anybody reads.
+            let _ = tokio::io::copy(rest, &mut tokio::io::sink()).await;
+        }
+        String::from_utf8_lossy(&start).trim().replace(&hidden, "forge")
+    })
+}

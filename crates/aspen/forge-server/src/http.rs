@@ -1,0 +1,196 @@
+//! Git's smart HTTP protocol (`gitprotocol-http`), at `/git/TEAM/NAME.git`.
+//!
+//! Fetches go to `git upload-pack` in the cache, in protocol version 0 or 2. The node speaks the protocol of pushes
+//! itself (`receive.rs`), since their refs go to the store.
+//!
+//! Invariant: rights are checked before a body is read, and before git starts.
+
+use std::io::Read;
+use std::sync::Arc;
+
+use aspen_api::{ApiError, ErrorCode};
+use aspen_door::{Access, Refusal, Web};
+use aspen_forge::{RepoName, Role};
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Path, RawQuery, State};
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use bytes::Bytes;
+use flate2::read::GzDecoder;
+
+use crate::limits::MAX_GIT_REQUEST_BYTES;
+use crate::{Answer, Forge, GitCall, Person, invalid, not_found, packet, receive, too_large};
+
+const FETCH: &str = "git-upload-pack";
+const PUSH: &str = "git-receive-pack";
+
+/// A refusal that makes git and browsers ask for a password where a token is missing.
+#[derive(Debug)]
+pub struct PasswordRefusal(pub ApiError);
+
+impl From<ApiError> for PasswordRefusal {
+    fn from(error: ApiError) -> Self {
+        Self(error)
+    }
+}
+
+impl IntoResponse for PasswordRefusal {
+    fn into_response(self) -> Response {
+        let is_asked = self.0.code == ErrorCode::Unauthorized;
+        let mut response = Refusal(self.0).into_response();
+        if is_asked {
+            let challenge =
+                HeaderValue::from_static("Basic realm=\"Aspen: your token is the password\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        response
+    }
+}
+
+type Reply = Result<Response, PasswordRefusal>;
+type Named = Path<(String, String)>;
+
+pub(crate) fn page(forge: Arc<Forge>) -> Web {
+    let routes = Router::new()
+        .route("/{team}/{name}", get(browse))
+        .route("/{team}/{name}/info/refs", get(advertise))
+        .route(&format!("/{{team}}/{{name}}/{FETCH}"), post(fetch))
+        .route(&format!("/{{team}}/{{name}}/{PUSH}"), post(push));
+    // The forge checks tokens itself: git sends them as passwords.
+    Web::new("/git", routes.with_state(forge)).open_to(Access::Everyone)
+}
+
+fn name(Path((team, name)): &Named) -> Answer<RepoName> {
+    let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
+    name.parse().map_err(|error: aspen_forge::InvalidName| not_found(error.to_string()))
+}
+
+/// The repository of a request and its caller, who may use a service there.
+async fn admit(
+    forge: &Forge,
+    path: &Named,
+    headers: &HeaderMap,
+    service: &str,
+) -> Answer<(RepoName, Person)> {
+    let (person, name) = (forge.visitor(headers).await?, name(path)?);
+    person.ensure(if service == PUSH { Role::Write } else { Role::Read }, &name)?;
+    Ok((name, person))
+}
+
+fn respond(service: &str, kind: &str, body: Body) -> Response {
+    let kind = (header::CONTENT_TYPE, format!("application/x-{service}-{kind}"));
+    ([kind, (header::CACHE_CONTROL, "no-cache".to_owned())], body).into_response()
+}
+
+fn is_version_2(headers: &HeaderMap) -> bool {
+    let wishes = headers.get("git-protocol").and_then(|wishes| wishes.to_str().ok());
+    wishes.is_some_and(|wishes| wishes.split(':').any(|wish| wish == "version=2"))
+}
+
+/// `git upload-pack` in the cache of a repository, which is up to date.
+async fn upload_pack(
+    forge: &Arc<Forge>,
+    name: &RepoName,
+    headers: &HeaderMap,
+    more: &[&str],
+) -> Answer<GitCall> {
+    let git = forge.open(name).await?.git;
+    let arguments =
+        ["upload-pack", "--strict", "--stateless-rpc"].iter().chain(more).map(std::path::Path::new);
+    let call = git.call(arguments.chain([&*git.folder]));
+    Ok(if is_version_2(headers) { call.variable("GIT_PROTOCOL", "version=2") } else { call })
+}
+
+/// The body of a request that is read whole: a fetch, or a compressed push.
+async fn whole(headers: &HeaderMap, body: Body) -> Answer<Bytes> {
+    let large = || {
+        too_large(format!(
+            "the request is incomplete, or has more than {MAX_GIT_REQUEST_BYTES} bytes"
+        ))
+    };
+    let bytes = to_bytes(body, MAX_GIT_REQUEST_BYTES).await.map_err(|_| large())?;
+    match headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes) {
+        None => Ok(bytes),
+        Some(b"gzip" | b"x-gzip") => {
+            let inflated = crate::on_disk(move || {
+                let (mut plain, limit) = (Vec::new(), MAX_GIT_REQUEST_BYTES as u64 + 1);
+                Ok(GzDecoder::new(&bytes[..]).take(limit).read_to_end(&mut plain).map(|_| plain))
+            });
+            let plain = inflated.await?.map_err(|_| invalid("the request is not valid gzip"))?;
+            if plain.len() > MAX_GIT_REQUEST_BYTES { Err(large()) } else { Ok(plain.into()) }
+        }
+        Some(_) => Err(invalid("only gzip is supported as Content-Encoding")),
+    }
+}
+
+/// A browser sends a saved password by itself, but no form can send this type.
+fn ensure_type(headers: &HeaderMap, service: &str) -> Answer<()> {
+    let wanted = format!("application/x-{service}-request");
+    match headers.get(header::CONTENT_TYPE).is_some_and(|kind| *kind == wanted) {
+        true => Ok(()),
+        false => Err(invalid(format!("the Content-Type must be {wanted}"))),
+    }
+}
+
+/// Leads from the address of a clone to the pages of the repository.
+async fn browse(path: Named) -> Reply {
+    Ok(Redirect::to(&format!("/repos/{}", name(&path)?)).into_response())
+}
+
+async fn advertise(
+    State(forge): State<Arc<Forge>>,
+    path: Named,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Reply {
+    let asked = query
+        .iter()
+        .flat_map(|query| query.split('&'))
+        .find_map(|pair| pair.strip_prefix("service="));
+    let service = asked.filter(|service| [FETCH, PUSH].contains(service));
+    let service = service.ok_or_else(|| invalid("only git's smart HTTP protocol is supported"))?;
+    let (name, _) = admit(&forge, &path, &headers, service).await?;
+    let mut body = Vec::new();
+    if service == PUSH || !is_version_2(&headers) {
+        packet::put(&mut body, &format!("# service={service}"));
+        body.extend(packet::FLUSH);
+    }
+    body.extend(match service {
+        PUSH => receive::advertise(&forge, &name).await?,
+        _ => upload_pack(&forge, &name, &headers, &["--advertise-refs"]).await?.bytes().await?,
+    });
+    Ok(respond(service, "advertisement", body.into()))
+}
+
+async fn fetch(
+    State(forge): State<Arc<Forge>>,
+    path: Named,
+    headers: HeaderMap,
+    body: Body,
+) -> Reply {
+    let (name, _) = admit(&forge, &path, &headers, FETCH).await?;
+    ensure_type(&headers, FETCH)?;
+    let request = whole(&headers, body).await?;
+    let output = upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream().await?;
+    Ok(respond(FETCH, "result", Body::from_stream(output)))
+}
+
+async fn push(
+    State(forge): State<Arc<Forge>>,
+    path: Named,
+    headers: HeaderMap,
+    body: Body,
+) -> Reply {
+    let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
+    ensure_type(&headers, PUSH)?;
+    let turn = crate::git::turn(&forge.program.pushes).await?;
+    let body = match headers.contains_key(header::CONTENT_ENCODING) {
+        true => whole(&headers, body).await?.into(),
+        false => body,
+    };
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let pages = format!("{host}/repos/{name}");
+    Ok(respond(PUSH, "result", receive::receive(forge, (name, person, pages), body, turn).await?))
+}

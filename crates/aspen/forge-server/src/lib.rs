@@ -1,0 +1,160 @@
+//! The forge in a node: git over HTTP, issues, patches and merges.
+//!
+//! The cluster has everything that counts: each pushed pack is a blob, and refs are keys (`rows.rs`). Every change
+//! of a repository is one transaction, which compares the repository's row (`edit.rs`). The installed `git` reads
+//! and writes packs, in a bare repository that is only a cache (`cache.rs`).
+//!
+//! Invariants:
+//! - A cache has only objects that the cluster has. New objects wait in a quarantine until their transaction is
+//!   committed (`quarantine.rs`).
+//! - A pack is accepted only if all objects that it refers to exist. So every ref has its whole history.
+//! - A pack's row is written only after a majority of its replicas have stored the blob.
+
+mod cache;
+mod edit;
+mod events;
+mod git;
+mod http;
+pub mod limits;
+mod merge;
+mod packet;
+mod person;
+mod push;
+mod quarantine;
+mod receive;
+mod repos;
+mod reviews;
+mod rows;
+mod service;
+mod upkeep;
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, Weak};
+
+use aspen_api::{ApiError, ErrorCode, KeyValueStore};
+use aspen_door::WebPart;
+use aspen_forge::{Repo, RepoName};
+use aspen_part::{AnyStore, Part, Site};
+use rand_core::{OsRng, RngCore};
+
+pub use events::{Cause, Event, PIPELINE_FILE};
+pub use git::{Git, GitCall, GitOutput};
+pub use http::PasswordRefusal;
+pub use person::Person;
+
+use crate::edit::Edit;
+use crate::git::Program;
+
+/// The result of what the forge is asked.
+pub type Answer<T> = Result<T, ApiError>;
+
+/// The forge of a node. Its methods check no rights: ask [`Person::ensure`] first.
+pub struct Forge {
+    /// The node.
+    pub site: Site<AnyStore>,
+    program: Arc<Program>,
+    /// Has the caches and the quarantines.
+    folder: PathBuf,
+    /// Ready once the temporary files of an earlier process are gone.
+    cleared: tokio::sync::OnceCell<()>,
+    /// A lock for each repository in use, held while its row is read and its cache changes.
+    locks: Mutex<HashMap<RepoName, Weak<tokio::sync::Mutex<()>>>>,
+    /// Held while repositories are counted and one is created.
+    creating: tokio::sync::Mutex<()>,
+    chores: upkeep::Chores,
+}
+
+/// A repository whose cache has everything that was pushed before it was opened.
+#[derive(Clone)]
+pub struct OpenRepo {
+    /// The repository.
+    pub repo: Repo,
+    /// Runs git in the cache. Run only commands that write nothing.
+    pub git: Git,
+}
+
+impl Forge {
+    /// The forge of a node. It touches no file and needs no git until a repository is used.
+    pub fn new<S: KeyValueStore + Clone>(site: &Site<S>) -> Arc<Self> {
+        Arc::new(Self {
+            site: site.clone().with_any_store(),
+            program: Arc::default(),
+            folder: site.folder.join("forge"),
+            cleared: tokio::sync::OnceCell::new(),
+            locks: Mutex::default(),
+            creating: tokio::sync::Mutex::default(),
+            chores: upkeep::Chores::default(),
+        })
+    }
+
+    /// Its service, git at `/git`, and its work in the background.
+    pub fn part(self: &Arc<Self>) -> WebPart {
+        let service = service::ForgeService(self.clone());
+        let part = Part { referrers: vec![rows::referrer()], ..Part::service(service) };
+        WebPart::from(part.work(upkeep::run(self.clone()))).page(http::page(self.clone()))
+    }
+
+    /// Brings the cache of a repository up to date, on any member. `NOT_FOUND` if there is no such repository.
+    ///
+    /// The first call on a node fetches all packs. That continues if the caller gives up.
+    pub async fn open(self: &Arc<Self>, name: &RepoName) -> Answer<OpenRepo> {
+        let edit = Edit::begin(self, name, random()).await?;
+        let git = edit.sync().await?;
+        Ok(OpenRepo { repo: edit.row.repo, git })
+    }
+}
+
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
+}
+
+fn conflict(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::Conflict, text)
+}
+
+fn not_found(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, text)
+}
+
+fn too_large(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::TooLarge, text)
+}
+
+fn unavailable(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::ServiceUnavailable, text)
+}
+
+/// An error of a file in the forge's folder.
+fn file_error(error: io::Error) -> ApiError {
+    match net_disk::is_full(&error) {
+        true => {
+            let text = "the disk of this node is almost full; free space, or use another member";
+            ApiError::new(ErrorCode::DiskFull, text)
+        }
+        false => {
+            tracing::warn!(%error, "cannot use the folder \"forge\" of the data folder");
+            unavailable(format!("this node cannot use its cache of repositories: {}", error.kind()))
+        }
+    }
+}
+
+/// Does work on files, on a thread that may wait.
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Answer<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| unavailable("the node stops"))?.map_err(file_error)
+}
+
+/// Runs work to its end, also if the caller is dropped.
+async fn to_the_end<T: Send + 'static>(
+    work: impl Future<Output = Answer<T>> + Send + 'static,
+) -> Answer<T> {
+    tokio::spawn(work).await.map_err(|_| unavailable("the node stops"))?
+}
+
+fn random() -> u64 {
+    OsRng.next_u64()
+}

@@ -1,0 +1,42 @@
+//! Limits of the forge in a node.
+
+use core::time::Duration;
+
+/// Bytes of the pack of one push. While it is checked, it is on the disk twice.
+pub const MAX_PUSH_BYTES: u64 = 2 << 30;
+/// Bytes of a fetch request, of the list of refs in a push, or of a compressed request; all in memory.
+pub const MAX_GIT_REQUEST_BYTES: usize = 16 << 20;
+/// Refs of a repository. A push reads them all, about 100 bytes each.
+pub const MAX_REFS: usize = 100_000;
+/// Refs that one transaction changes. A push with more takes several, and cannot be atomic.
+pub const MAX_REFS_PER_TRANSACTION: usize = 900;
+/// Events of one transaction, 500 bytes each. Further refs of the push start no pipeline.
+pub const MAX_EVENTS_PER_TRANSACTION: usize = 32;
+/// Fetches that a node serves at once, and also pushes. Each is a git process with up to about 1 GiB.
+pub const MAX_GIT_TRANSFERS: usize = 16;
+/// Other git processes of a node.
+pub const MAX_GIT_PROCESSES: usize = 16;
+/// Time that work waits for its turn among these; it then fails with `AT_CAPACITY`.
+pub const GIT_QUEUE_TIME: Duration = Duration::from_secs(45);
+/// Bytes that a git process may allocate at once. It bounds the size of a file that is stored as a delta.
+pub const MAX_GIT_ALLOCATION_BYTES: u64 = 1 << 30;
+/// Output of a git command that is kept in memory, unless its caller names another limit.
+pub const MAX_GIT_OUTPUT_BYTES: usize = 16 << 20;
+/// Time for a git command that reads, unless its caller names another limit.
+pub const GIT_COMMAND_TIME: Duration = Duration::from_secs(20);
+/// Time for a git command that checks or builds a pack, and for one fetch or push.
+pub const GIT_PACK_TIME: Duration = Duration::from_secs(3_600);
+/// Time for which the forge asks the store again, while the cluster elects a leader.
+pub const FORGE_RETRY_TIME: Duration = Duration::from_secs(15);
+/// Attempts of a change that other changes of its repository overtake.
+pub const MAX_EDIT_ATTEMPTS: usize = 50;
+/// Changes that a repository's row remembers, so that a repeated request has no second effect; 12 bytes each.
+pub const REMEMBERED_EDITS: usize = 128;
+/// Rows that one request for a list reads, about 50 ms.
+pub const MAX_LISTED_ROWS: usize = 10_000;
+/// Packs in a cache before git merges them; each slows down every command a little.
+pub const MAX_CACHED_PACKS: usize = 24;
+/// Pushes after which small packs become one blob. An empty cache needs about 20 ms for each blob.
+pub const PUSHES_PER_COMBINATION: u64 = 128;
+/// Bytes of the packs that become one blob; they are on the disk three times meanwhile.
+pub const MAX_COMBINED_BYTES: u64 = 256 << 20;

@@ -1,0 +1,95 @@
+//! Who asks, and what they may do with a repository.
+
+use aspen_api::service::{Caller, Origin};
+use aspen_api::{ApiError, ErrorCode};
+use aspen_auth::Grant;
+use aspen_door::Credentials;
+use aspen_forge::{Holder, RepoName, Role};
+use aspen_part::TokenPolicy;
+use axum::http::HeaderMap;
+use bytes::Bytes;
+
+use crate::{Answer, Forge};
+
+/// A caller of the forge.
+#[derive(Clone, Debug)]
+pub enum Person {
+    /// The holder of a valid token.
+    Holder(Holder, Grant),
+    /// A client of the mesh without a token, on a node that needs none: an administrator without a name.
+    Administrator,
+    /// A program of this machine at the HTTP port without a token, on a node that needs none. It may only read.
+    Visitor,
+}
+
+fn unauthorized(text: &str) -> ApiError {
+    let advice = "Get one with \"aspen-cli repo login\"; git and browsers take it as the password";
+    ApiError::new(ErrorCode::Unauthorized, format!("{text}. {advice}"))
+}
+
+impl Person {
+    /// Whether the person has a role in a repository, which need not exist.
+    pub fn may(&self, role: Role, repo: &RepoName) -> bool {
+        match self {
+            Self::Holder(_, grant) => grant.allows_repo(role, repo.as_str()),
+            Self::Administrator => true,
+            Self::Visitor => role == Role::Read,
+        }
+    }
+
+    /// `FORBIDDEN` unless the person has a role in a repository; `UNAUTHORIZED` for a visitor.
+    pub fn ensure(&self, role: Role, repo: &RepoName) -> Answer<()> {
+        if self.may(role, repo) {
+            return Ok(());
+        }
+        let (holder, role) = (self.holder()?, role.name());
+        let text = format!("the token of {holder} lacks the capability repo-{role}:{repo}");
+        Err(ApiError::new(ErrorCode::Forbidden, text))
+    }
+
+    /// The person's name. `UNAUTHORIZED` without a token.
+    pub fn holder(&self) -> Answer<&Holder> {
+        match self {
+            Self::Holder(holder, _) => Ok(holder),
+            Self::Administrator | Self::Visitor => {
+                Err(unauthorized("pushes and reviews need a token, which says who you are"))
+            }
+        }
+    }
+
+    /// Whether the person may have workers run commands.
+    pub fn may_run_commands(&self) -> bool {
+        match self {
+            Self::Holder(_, grant) => grant.allows_commands(),
+            Self::Administrator => true,
+            Self::Visitor => false,
+        }
+    }
+}
+
+impl Forge {
+    /// The caller of a request that needs any token. `UNAUTHORIZED` if its token is not valid.
+    pub async fn caller(&self, caller: &Caller) -> Answer<Person> {
+        match &caller.token {
+            Some(token) => self.holder(caller.origin, token.0.clone()).await,
+            None => Ok(Person::Administrator),
+        }
+    }
+
+    /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has none
+    /// and the node requires tokens or other machines reach its HTTP port.
+    pub async fn visitor(&self, headers: &HeaderMap) -> Answer<Person> {
+        match (Credentials::or_password(headers)?.token(), self.site.tokens) {
+            (Some(token), _) => self.holder(Origin::Door("http"), token.clone()).await,
+            (None, Some(TokenPolicy::Ignored | TokenPolicy::Optional)) => Ok(Person::Visitor),
+            (None, Some(TokenPolicy::Required) | None) => Err(unauthorized("a token is required")),
+        }
+    }
+
+    async fn holder(&self, origin: Origin, token: Bytes) -> Answer<Person> {
+        let verified = (self.site.check_token)(origin, token).await?;
+        let holder =
+            verified.holder.parse().map_err(|_| unauthorized("the token has no valid name"))?;
+        Ok(Person::Holder(holder, verified.grant))
+    }
+}

@@ -1,0 +1,156 @@
+//! Objects that the cluster does not have yet.
+//!
+//! A quarantine is a folder of objects that also sees those of a cache. It disappears when it is dropped.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use aspen_api::{ApiError, ErrorCode};
+use net_blobs::{BlobError, KeepOptions};
+use net_disk::DiskUsage;
+use tempfile::TempDir;
+
+use crate::limits::GIT_PACK_TIME;
+use crate::rows::{BLOB_NAME, PackRow};
+use crate::{Answer, Forge, Git, file_error, invalid, on_disk, unavailable};
+
+/// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless faults
+/// that old versions of git left in many histories.
+const STRICT: &str = "--strict=badDate=ignore,badEmail=ignore,badName=ignore,badTimezone=ignore,\
+    missingEmail=ignore,missingNameBeforeEmail=ignore,missingSpaceBeforeDate=ignore,\
+    missingSpaceBeforeEmail=ignore,zeroPaddedDate=ignore,zeroPaddedFilemode=ignore";
+
+/// See the module.
+pub(crate) struct Quarantine {
+    folder: TempDir,
+    /// Writes objects here, and reads them here and in the cache.
+    pub(crate) git: Git,
+}
+
+/// A pack that the cluster has as a blob, and whose row is not written yet.
+pub(crate) struct NewPack {
+    pub(crate) row: PackRow,
+    pub(crate) objects: Quarantine,
+}
+
+/// `StorageFull` unless so many bytes leave the store as much room as blobs leave it.
+pub(crate) fn ensure_room(folder: &Path, bytes: u64) -> io::Result<()> {
+    let disk = DiskUsage::of(folder)?;
+    disk.ensure_room(bytes.saturating_add(2 * disk.low_bytes()))
+}
+
+fn blob_error(error: BlobError) -> ApiError {
+    match error {
+        BlobError::DiskFull(_) => ApiError::new(ErrorCode::DiskFull, error.to_string()),
+        _ => unavailable(format!("the cluster cannot store the pack: {error}")),
+    }
+}
+
+impl Quarantine {
+    pub(crate) async fn new(forge: &Forge, cache: &Git) -> Answer<Self> {
+        let (temporary, objects) = (forge.temporary().await?, cache.folder.join("objects"));
+        let folder = on_disk(move || {
+            fs::create_dir_all(&temporary)?;
+            let folder = TempDir::new_in(temporary)?;
+            fs::create_dir(folder.path().join("pack"))?;
+            fs::create_dir(folder.path().join("info"))?;
+            let objects = std::path::absolute(objects)?.into_os_string();
+            fs::write(folder.path().join("info/alternates"), objects.as_encoded_bytes())?;
+            Ok(folder)
+        })
+        .await?;
+        let git = Git { quarantine: Some(folder.path().to_owned()), ..cache.clone() };
+        Ok(Self { folder, git })
+    }
+
+    /// The place for a file that git ignores.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Adds the objects of a pack. A delta in it may have its base in the cache.
+    async fn index(&self, pack: &Path, checks: &[&str]) -> Answer<()> {
+        let arguments = ["index-pack", "--stdin", "--fix-thin"].iter().chain(checks);
+        let call = self.git.call(arguments).input_file(File::open(pack).map_err(file_error)?);
+        call.within(GIT_PACK_TIME).bytes().await.map(drop)
+    }
+
+    /// Adds the objects of a pack that the cluster has.
+    pub(crate) async fn fetch(&self, forge: &Forge, pack: PackRow) -> Answer<()> {
+        let path = self.file("fetched");
+        ensure_room(self.folder.path(), pack.bytes.saturating_mul(2)).map_err(file_error)?;
+        let file = File::create(&path).map_err(file_error)?;
+        forge.site.blobs.get(pack.blob, file).await.map_err(|error| {
+            unavailable(format!(
+                "cannot fetch a pack of the repository: {error}. Start the members that are down"
+            ))
+        })?;
+        self.index(&path, &[]).await
+    }
+
+    /// Checks a new pack, adds its objects, and stores it as a blob. `INVALID_REQUEST` if git rejects it.
+    pub(crate) async fn admit(self, forge: &Forge, pack: &Path) -> Answer<NewPack> {
+        let checked = async {
+            self.index(pack, &[STRICT]).await.map_err(|error| match error.code {
+                ErrorCode::InternalError => invalid(error.message),
+                _ => error,
+            })
+        };
+        let ((), row) = tokio::try_join!(checked, forge.store_pack(pack))?;
+        Ok(NewPack { row, objects: self })
+    }
+
+    /// The packs in it, each by its index file.
+    pub(crate) fn indexes(&self) -> io::Result<Vec<PathBuf>> {
+        indexes(self.folder.path())
+    }
+
+    /// Moves its packs into the cache. Call it only for packs that the cluster has.
+    pub(crate) fn release(&self) -> io::Result<()> {
+        let packs = self.git.folder.join("objects/pack");
+        for index in self.indexes()? {
+            // Git finds a pack by its index, so that comes last.
+            for file in [index.with_extension("pack"), index] {
+                fs::rename(&file, packs.join(file.file_name().unwrap_or_default()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The index files in a folder of objects.
+pub(crate) fn indexes(objects: &Path) -> io::Result<Vec<PathBuf>> {
+    let files = fs::read_dir(objects.join("pack"))?.map(|file| Ok(file?.path()));
+    let mut files = files.collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "idx"));
+    Ok(files)
+}
+
+impl Forge {
+    /// The folder for temporary files. Those of an earlier process are gone.
+    pub(crate) async fn temporary(&self) -> Answer<PathBuf> {
+        let folder = self.folder.join("tmp");
+        let clear = || {
+            let folder = folder.clone();
+            on_disk(move || crate::cache::remove(&folder))
+        };
+        self.cleared.get_or_try_init(clear).await?;
+        Ok(folder)
+    }
+
+    /// Stores a pack as a blob on three members, or at least on a majority of those that should have it.
+    pub(crate) async fn store_pack(&self, pack: &Path) -> Answer<PackRow> {
+        let (file, options) =
+            (File::open(pack).map_err(file_error)?, KeepOptions::named(BLOB_NAME));
+        let stored = self.site.blobs.put(file, &options).await.map_err(blob_error)?;
+        let needed = self.site.member.member_entities().len().min(3) / 2 + 1;
+        if stored.nodes.len() < needed {
+            return Err(unavailable(
+                "only one member has stored the pack, and two must; start the members that are down, or free \
+                 space on their disks",
+            ));
+        }
+        Ok(PackRow { blob: stored.hash, bytes: stored.data.bytes })
+    }
+}

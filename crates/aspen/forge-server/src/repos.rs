@@ -1,0 +1,168 @@
+//! Creating, configuring, listing and removing repositories.
+
+use std::sync::Arc;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{ScanKeys, Transact, WriteOperation};
+use aspen_api::{KeyValueStore, Revision};
+use aspen_forge::limits::{MAX_APPROVALS, MAX_FORGE_PAGE, MAX_PROTECTED_BRANCHES, MAX_REPOS};
+use aspen_forge::requests::{ListRepos, NewSettings, RepoList};
+use aspen_forge::{Repo, RepoId, RepoName, RepoSettings, Role};
+use tokio::time::Instant;
+
+use crate::edit::{Edit, overtaken, patiently, written_at};
+use crate::limits::{FORGE_RETRY_TIME, MAX_EDIT_ATTEMPTS};
+use crate::rows::{self, Receipt, RepoRow};
+use crate::{Answer, Forge, Person, conflict, invalid, random, too_large};
+
+/// Checks a title or a description.
+pub(crate) fn one_line(what: &str, text: &str) -> Answer<()> {
+    match text.contains(char::is_control) {
+        true => Err(invalid(format!("the {what} must be one line without control characters"))),
+        false => Ok(()),
+    }
+}
+
+fn apply(settings: &mut RepoSettings, new: &NewSettings) -> Answer<()> {
+    if let Some(description) = &new.description {
+        one_line("description", description)?;
+        settings.description.clone_from(description);
+    }
+    if let Some(branch) = &new.default_branch {
+        settings.default_branch = branch.clone();
+    }
+    settings.required_approvals = new.required_approvals.unwrap_or(settings.required_approvals);
+    settings.protected.retain(|branch| !new.unprotect.contains(branch));
+    settings.protected.extend(new.protect.iter().cloned());
+    settings.protected.sort();
+    settings.protected.dedup();
+    if usize::from(settings.required_approvals) > MAX_APPROVALS {
+        return Err(invalid(format!("a merge can require at most {MAX_APPROVALS} approvals")));
+    }
+    if settings.protected.len() > MAX_PROTECTED_BRANCHES {
+        return Err(too_large(format!(
+            "a repository protects at most {MAX_PROTECTED_BRANCHES} names; a name such as release also protects \
+             all branches below it"
+        )));
+    }
+    Ok(())
+}
+
+impl Forge {
+    /// A repository, without its cache. `NOT_FOUND` if there is none with the name.
+    pub async fn repo(&self, name: &RepoName) -> Answer<Repo> {
+        Ok(self.row(name, Instant::now() + FORGE_RETRY_TIME).await?.0.repo)
+    }
+
+    /// One page of the repositories that a person may read. It may be empty and still have a next page.
+    pub async fn repos(&self, person: &Person, list: &ListRepos) -> Answer<RepoList> {
+        let all = rows::under(format!("{}{}", rows::REPOS, list.prefix));
+        let start = list.after.as_ref().map(|name| rows::key(format!("{}{name}\0", rows::REPOS)));
+        let (mut repos, mut range) = (Vec::new(), rows::between(&all, start, None)?);
+        loop {
+            let page = patiently(|| self.site.store.scan(ScanKeys::newest(range.clone()))).await?;
+            for row in &page.entries {
+                let repo = RepoRow::from_newer(row.item.value.clone())?.repo;
+                if !person.may(Role::Read, &repo.name) {
+                    continue;
+                }
+                if repos.len() == MAX_FORGE_PAGE {
+                    let after = repos.last().map(|last: &Repo| last.name.clone());
+                    return Ok(RepoList { repos, after });
+                }
+                repos.push(repo);
+            }
+            let Some(last) = page.entries.last().filter(|_| page.is_truncated()) else {
+                return Ok(RepoList { repos, after: None });
+            };
+            range = rows::between(&all, Some(rows::key(format!("{}\0", last.key))), None)?;
+        }
+    }
+
+    pub(crate) async fn create(
+        &self,
+        name: &RepoName,
+        new: &NewSettings,
+        nonce: u64,
+    ) -> Answer<Repo> {
+        self.program.path().await?;
+        let mut settings = RepoSettings {
+            description: String::new(),
+            default_branch: "main".parse().expect("a valid name"),
+            protected: Vec::new(),
+            required_approvals: 0,
+        };
+        apply(&mut settings, new)?;
+        let (_creating, store) = (self.creating.lock().await, &self.site.store);
+        let names = ScanKeys::newest(rows::under(rows::REPOS));
+        let names = ScanKeys { is_keys_only: true, limit: Some(MAX_REPOS as u32), ..names };
+        if store.scan(names).await?.entries.len() >= MAX_REPOS {
+            return Err(too_large(format!(
+                "the cluster has {MAX_REPOS} repositories; remove one first"
+            )));
+        }
+        let repo = Repo {
+            name: name.clone(),
+            id: RepoId(random()),
+            settings,
+            created_ms: self.site.member.wall_ms(),
+            pushed_ms: None,
+            bytes: 0,
+            open_issues: 0,
+            open_patches: 0,
+        };
+        let receipt = Receipt { nonce, number: 0 };
+        let row = RepoRow {
+            repo,
+            version: 1,
+            last_pack: 0,
+            last_number: 0,
+            receipts: vec![receipt.clone()],
+        };
+        let create = Transact {
+            compares: vec![written_at(rows::repo(name), Revision(0))],
+            ..Transact::always([WriteOperation::set(rows::repo(name), row.to_bytes())])
+        };
+        if store.transact(create).await?.is_success() {
+            return Ok(row.repo);
+        }
+        match self.row(name, Instant::now()).await?.0 {
+            known if known.receipts.contains(&receipt) => Ok(known.repo),
+            _ => Err(conflict(format!("the repository {name} exists already"))),
+        }
+    }
+
+    pub(crate) async fn configure(
+        self: &Arc<Self>,
+        name: &RepoName,
+        new: &NewSettings,
+        nonce: u64,
+    ) -> Answer<Repo> {
+        for _ in 0..MAX_EDIT_ATTEMPTS {
+            let mut edit = Edit::begin(self, name, nonce).await?;
+            if edit.receipt().is_some() {
+                return Ok(edit.row.repo);
+            }
+            apply(&mut edit.row.repo.settings, new)?;
+            edit.outdate_caches();
+            let repo = edit.row.repo.clone();
+            if edit.commit(&mut None).await? {
+                return Ok(repo);
+            }
+        }
+        Err(overtaken())
+    }
+
+    /// Ends a repository at once. The leader deletes its other rows afterwards (`upkeep.rs`).
+    pub(crate) async fn remove(self: &Arc<Self>, name: &RepoName) -> Answer<Repo> {
+        for _ in 0..MAX_EDIT_ATTEMPTS {
+            let mut edit = Edit::begin(self, name, random()).await?;
+            let repo = edit.row.repo.clone();
+            edit.set(rows::removed(repo.id), name);
+            if edit.commit_removal().await? {
+                return Ok(repo);
+            }
+        }
+        Err(overtaken())
+    }
+}

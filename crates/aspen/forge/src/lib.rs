@@ -1,0 +1,19 @@
+//! The forge as clients see it: repositories, and their issues and patches. `aspen-forge-server` answers.
+//!
+//! An issue or a patch is a review. Its state is the fold of its signed changes ([`Review::fold`]).
+//!
+//! Invariants: nothing here performs I/O or reads a clock; a name that exists as a value is valid, and is safe as
+//! a part of a key, a path, a URL or an argument of git.
+
+mod change;
+pub mod limits;
+mod names;
+mod repo;
+pub mod requests;
+mod review;
+
+pub use aspen_auth::Role;
+pub use change::{Action, Change, ChangeId, Line, SignedChange, Strategy};
+pub use names::{Branch, Holder, InvalidName, Oid, RefName, RepoId, RepoName};
+pub use repo::{Repo, RepoSettings};
+pub use review::{Entry, Merged, Patch, Review, ReviewKind, State, Summary};

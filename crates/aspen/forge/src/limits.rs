@@ -1,0 +1,28 @@
+//! Limits of repositories and reviews.
+
+/// Repositories of a cluster; the row of each has up to 6 KiB, and usually 1 KiB.
+pub const MAX_REPOS: usize = 10_000;
+/// Repositories or reviews in one page of a list; up to 6 KiB each.
+pub const MAX_FORGE_PAGE: usize = 500;
+/// Bytes of the name of a ref.
+pub const MAX_REF_NAME_BYTES: usize = 255;
+/// Bytes of a title or a description, which is one line.
+pub const MAX_TITLE_BYTES: usize = 256;
+/// Bytes of the text of an issue, a patch or a comment.
+pub const MAX_COMMENT_BYTES: usize = 64 << 10;
+/// Bytes of the path of a file that a comment is about.
+pub const MAX_COMMENT_PATH_BYTES: usize = 1_024;
+/// Patterns of protected branches in a repository; 255 bytes each.
+pub const MAX_PROTECTED_BRANCHES: usize = 16;
+/// Approvals of one commit that count; the names have up to 400 bytes each.
+pub const MAX_APPROVALS: usize = 10;
+/// Parents of a change; 32 bytes each.
+pub const MAX_CHANGE_PARENTS: usize = 32;
+/// Changes of one review. Each new change reads them all and checks their signatures, about 0.1 s.
+pub const MAX_REVIEW_CHANGES: usize = 2_000;
+/// Bytes of all changes of one review, which one answer carries.
+pub const MAX_REVIEW_BYTES: usize = 8 << 20;
+/// Bytes of a diff in an answer.
+pub const MAX_DIFF_BYTES: usize = 4 << 20;
+/// Longest life of a token that a node issues, in seconds: ten years.
+pub const MAX_ISSUED_TOKEN_SECONDS: u64 = 3_650 * 86_400;

@@ -1,0 +1,195 @@
+//! Names of repositories, refs, objects and people.
+
+use core::fmt;
+use core::str::FromStr;
+
+use aspen_api::codec::{Bounded, DecodeError, Input, Wire};
+use aspen_auth::limits::{MAX_DELEGATION_DEPTH, MAX_HOLDER_NAME_BYTES, MAX_REPO_NAME_BYTES};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use thiserror::Error;
+
+use crate::limits::MAX_REF_NAME_BYTES;
+
+const HEADS: &str = "refs/heads/";
+const HOLDER_BYTES: usize = (MAX_HOLDER_NAME_BYTES + 1) * (MAX_DELEGATION_DEPTH as usize + 1);
+
+/// Why a text is no valid name. It says what to write.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct InvalidName(String);
+
+/// Declares a text that a function checks.
+macro_rules! name {
+    ($(#[$meta:meta])* $name:ident, $bytes:expr, $is_valid:expr, $advice:expr) => {
+        $(#[$meta])*
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(String);
+
+        impl $name {
+            /// The text.
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl FromStr for $name {
+            type Err = InvalidName;
+
+            fn from_str(text: &str) -> Result<Self, InvalidName> {
+                match text.len() <= $bytes && $is_valid(text) {
+                    true => Ok(Self(text.to_owned())),
+                    false => Err(InvalidName(format!("{}, in at most {} bytes", $advice, $bytes))),
+                }
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(&self.0)
+            }
+        }
+
+        impl Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                self.0.put_bounded(out);
+            }
+
+            fn take(input: &mut Input) -> Result<Self, DecodeError> {
+                let text = String::take_bounded(input, stringify!($name), $bytes)?;
+                text.parse().map_err(|_| DecodeError::BadValue(stringify!($name)))
+            }
+        }
+    };
+}
+
+name!(
+    /// The name of a repository: `TEAM/NAME`.
+    RepoName,
+    MAX_REPO_NAME_BYTES,
+    is_repo_name,
+    "invalid repository name: write TEAM/NAME without .git, with small letters, digits and . _ -"
+);
+name!(
+    /// The full name of a ref, such as `refs/tags/v1`. It follows the rules of `git check-ref-format`.
+    RefName,
+    MAX_REF_NAME_BYTES,
+    |text: &str| text.strip_prefix("refs/").is_some_and(is_ref_path),
+    "invalid ref name: start with refs/, and follow the rules of git check-ref-format"
+);
+name!(
+    /// The name of a branch without `refs/heads/`, such as `main`.
+    Branch,
+    MAX_REF_NAME_BYTES - HEADS.len(),
+    |text: &str| is_ref_path(text) && !text.starts_with('-') && text != "HEAD",
+    "invalid branch name: follow the rules of git check-ref-format --branch"
+);
+name!(
+    /// The holder of a token, such as `alice`, or `alice/laptop` for a token that Alice has delegated.
+    Holder,
+    HOLDER_BYTES,
+    |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()),
+    "invalid name of a person: use letters, digits and punctuation"
+);
+
+fn is_repo_name(text: &str) -> bool {
+    let is_part = |part: &str| {
+        part.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && part
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-'))
+    };
+    let parts = text.split_once('/');
+    parts.is_some_and(|(team, name)| is_part(team) && is_part(name) && !name.ends_with(".git"))
+}
+
+fn is_ref_path(text: &str) -> bool {
+    let is_part =
+        |part: &str| !part.is_empty() && !part.starts_with('.') && !part.ends_with(".lock");
+    text.split('/').all(is_part)
+        && !text.contains(|one: char| one.is_control() || " ~^:?*[\\".contains(one))
+        && !["..", "@{"].iter().any(|pair| text.contains(pair))
+        && !text.ends_with('.')
+}
+
+impl RefName {
+    /// The ref that keeps the newest commit of a patch: `refs/patches/NUMBER/head`.
+    pub fn of_patch(number: u64) -> Self {
+        Self(format!("refs/patches/{number}/head"))
+    }
+
+    /// The branch, if this is one.
+    pub fn branch(&self) -> Option<Branch> {
+        self.0.strip_prefix(HEADS)?.parse().ok()
+    }
+}
+
+impl Branch {
+    /// Its full name.
+    pub fn to_ref(&self) -> RefName {
+        RefName(format!("{HEADS}{self}"))
+    }
+}
+
+impl Holder {
+    /// The person who got the token from a trusted issuer. That person can make all tokens with this start.
+    pub fn person(&self) -> &str {
+        self.0.split_once('/').map_or(&self.0, |(first, _)| first)
+    }
+}
+
+/// The SHA-1 id of a git object. As text it has 40 hexadecimal digits; `{:.8}` prints the first eight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Oid(pub [u8; 20]);
+
+impl FromStr for Oid {
+    type Err = InvalidName;
+
+    fn from_str(text: &str) -> Result<Self, InvalidName> {
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
+        let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
+        let advice = "invalid commit id: write all 40 hexadecimal digits";
+        bytes.map(Self).ok_or_else(|| InvalidName(advice.to_owned()))
+    }
+}
+
+impl fmt::Display for Oid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&HEXLOWER.encode(&self.0))
+    }
+}
+
+impl fmt::Debug for Oid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Oid({self})")
+    }
+}
+
+impl Wire for Oid {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+
+    fn take(input: &mut Input) -> Result<Self, DecodeError> {
+        input.array().map(Self)
+    }
+}
+
+/// Tells a repository from earlier ones with its name. Random; 16 hexadecimal digits as text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RepoId(pub u64);
+
+impl fmt::Display for RepoId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl Wire for RepoId {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+    }
+
+    fn take(input: &mut Input) -> Result<Self, DecodeError> {
+        u64::take(input).map(Self)
+    }
+}

@@ -1,0 +1,293 @@
+//! What users ask the forge. The leader answers. Git itself speaks HTTP, to any member.
+//!
+//! The forge checks rights itself, also on a node that needs no tokens: a request with a token may do what the
+//! token allows. A request without a token, where the node takes one, may read and administer. Changes of reviews
+//! always need a token, since they are signed for its holder (`UNAUTHORIZED`). A missing role is `FORBIDDEN`.
+
+use aspen_api::kv::Consistency;
+use aspen_api::limits::MAX_TOKEN_CAPABILITIES;
+use aspen_api::{Kind, Needs, SecretText, choice, family, record, request};
+use aspen_auth::Capability;
+use aspen_auth::limits::{MAX_HOLDER_NAME_BYTES, MAX_REPO_NAME_BYTES};
+use bytes::Bytes;
+
+use crate::limits::{
+    MAX_COMMENT_BYTES, MAX_COMMENT_PATH_BYTES, MAX_DIFF_BYTES, MAX_FORGE_PAGE,
+    MAX_PROTECTED_BRANCHES, MAX_TITLE_BYTES,
+};
+use crate::{Branch, Holder, Oid, Repo, RepoName, Review, ReviewKind, State, Strategy, Summary};
+
+choice! {
+    /// What a person does with a review.
+    pub enum Step {
+        /// Adds a comment.
+        Comment {
+            /// Markdown.
+            text: String [MAX_COMMENT_BYTES],
+            /// The line of the patch's head that it is about.
+            place: Option<Place>,
+        } = 0,
+        /// Closes it.
+        Close {} = 1,
+        /// Opens it again. A patch gets the commit that its branch has now.
+        Reopen {} = 2,
+        /// Approves a patch.
+        Approve {
+            /// The start of the id of the commit that was reviewed. `CONFLICT` if the patch has another head.
+            commit: Option<String> [40],
+        } = 3,
+        /// Merges a patch. `CONFLICT` if files conflict, or if approvals are missing.
+        Merge {
+            /// How.
+            strategy: Strategy,
+            /// As for an approval.
+            commit: Option<String> [40],
+            /// The message of the new commit; absent takes title and text of the patch.
+            message: Option<String> [MAX_COMMENT_BYTES],
+            /// Whether the branch of the patch is deleted, unless it is protected or the default branch.
+            should_delete_branch: bool,
+        } = 4,
+    }
+}
+
+record! {
+    /// A line of a file.
+    pub struct Place {
+        /// The file.
+        pub path: String [MAX_COMMENT_PATH_BYTES],
+        /// The first line is 1.
+        pub line: u32,
+    }
+
+    /// Changes of the settings of a repository; see [`RepoSettings`](crate::RepoSettings). Absent ones stay.
+    #[derive(Default)]
+    pub struct NewSettings {
+        /// The description.
+        pub description: Option<String> [MAX_TITLE_BYTES],
+        /// The default branch.
+        pub default_branch: Option<Branch>,
+        /// Branches that are protected from now on.
+        pub protect: Vec<Branch> [MAX_PROTECTED_BRANCHES],
+        /// Branches that are no longer protected.
+        pub unprotect: Vec<Branch> [MAX_PROTECTED_BRANCHES],
+        /// Approvals that a merge into a protected branch needs.
+        pub required_approvals: Option<u8>,
+    }
+
+    /// A page of repositories.
+    pub struct RepoList {
+        /// The repositories, by name.
+        pub repos: Vec<Repo> [MAX_FORGE_PAGE],
+        /// Where the next page starts; absent on the last page.
+        pub after: Option<RepoName>,
+    }
+
+    /// A page of reviews.
+    pub struct ReviewList {
+        /// The reviews, newest first.
+        pub reviews: Vec<Summary> [MAX_FORGE_PAGE],
+        /// Where the next page starts; absent on the last page.
+        pub before: Option<u64>,
+    }
+
+    /// The answer to [`GetPatchDiff`].
+    pub struct PatchDiff {
+        /// The commit of the patch that the diff leads to.
+        pub head: Oid,
+        /// What `git diff` prints.
+        pub diff: Bytes [MAX_DIFF_BYTES],
+        /// Whether the diff was cut at 4 MiB.
+        pub is_truncated: bool,
+    }
+
+    /// The answer to [`IssueToken`].
+    pub struct IssuedToken {
+        /// Its text.
+        pub token: SecretText,
+        /// When it expires, in Unix milliseconds.
+        pub expires_ms: u64,
+    }
+
+    /// The answer to [`WhoAmI`].
+    pub struct Identity {
+        /// The holder of the request's token; absent without a token.
+        pub holder: Option<Holder>,
+    }
+}
+
+const READ: Kind = Kind::Read(Consistency::Linearizable);
+
+request! {
+    /// Creates an empty repository. Needs the role `admin` for its name. `CONFLICT` if it exists.
+    pub struct CreateRepo {
+        /// Its name.
+        pub name: RepoName,
+        /// What differs from the defaults: the branch `main`, which is not protected.
+        pub settings: NewSettings,
+    }
+    number: family::FORGE, 0;
+    reply: Repo;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Changes settings. Needs the role `admin`.
+    pub struct ConfigureRepo {
+        /// The repository.
+        pub name: RepoName,
+        /// The changes.
+        pub settings: NewSettings,
+    }
+    number: family::FORGE, 1;
+    reply: Repo;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Removes a repository with its reviews and pipelines, and returns it. Needs the role `admin`.
+    pub struct RemoveRepo {
+        /// The repository.
+        pub name: RepoName,
+    }
+    number: family::FORGE, 2;
+    reply: Repo;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Reads one repository.
+    pub struct GetRepo {
+        /// The repository.
+        pub name: RepoName,
+    }
+    number: family::FORGE, 3;
+    reply: Repo;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+
+    /// Lists the repositories that the caller may read.
+    pub struct ListRepos {
+        /// The start of their names.
+        pub prefix: String [MAX_REPO_NAME_BYTES],
+        /// Where the page before ended.
+        pub after: Option<RepoName>,
+    }
+    number: family::FORGE, 4;
+    reply: RepoList;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+    next: |list, page| page.after.clone().map(|after| Self { after: Some(after), ..list.clone() });
+
+    /// Opens an issue. Needs the role `write`.
+    pub struct OpenIssue {
+        /// The repository.
+        pub repo: RepoName,
+        /// One line.
+        pub title: String [MAX_TITLE_BYTES],
+        /// Markdown.
+        pub text: String [MAX_COMMENT_BYTES],
+    }
+    number: family::FORGE, 5;
+    reply: Summary;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Opens a patch for a branch that was pushed. Needs the role `write`. `CONFLICT` if the branch has an open
+    /// patch.
+    pub struct OpenPatch {
+        /// The repository.
+        pub repo: RepoName,
+        /// One line.
+        pub title: String [MAX_TITLE_BYTES],
+        /// Markdown.
+        pub text: String [MAX_COMMENT_BYTES],
+        /// The branch with the commits.
+        pub branch: Branch,
+        /// The branch that is to get them; absent is the default branch.
+        pub base: Option<Branch>,
+    }
+    number: family::FORGE, 6;
+    reply: Summary;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Changes a review. Needs the role `write`. A step that is done already changes nothing, and succeeds.
+    pub struct ChangeReview {
+        /// The repository.
+        pub repo: RepoName,
+        /// `NOT_FOUND` if the review is of the other kind.
+        pub kind: ReviewKind,
+        /// The review.
+        pub number: u64,
+        /// What to do.
+        pub step: Step,
+    }
+    number: family::FORGE, 7;
+    reply: Summary;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Reads a review with its timeline.
+    pub struct GetReview {
+        /// The repository.
+        pub repo: RepoName,
+        /// `NOT_FOUND` if the review is of the other kind.
+        pub kind: ReviewKind,
+        /// The review.
+        pub number: u64,
+    }
+    number: family::FORGE, 8;
+    reply: Review;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+
+    /// Lists issues or patches.
+    pub struct ListReviews {
+        /// The repository.
+        pub repo: RepoName,
+        /// Issues or patches.
+        pub kind: ReviewKind,
+        /// Their state; absent lists all.
+        pub state: Option<State>,
+        /// Only smaller numbers.
+        pub before: Option<u64>,
+        /// Reviews of the page, 1 to 500.
+        pub limit: u32,
+    }
+    number: family::FORGE, 9;
+    reply: ReviewList;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+    next: |list, page| page.before.map(|before| Self { before: Some(before), ..list.clone() });
+
+    /// Reads what a patch changes: the diff from the commit that it shares with its base.
+    pub struct GetPatchDiff {
+        /// The repository.
+        pub repo: RepoName,
+        /// The patch.
+        pub number: u64,
+    }
+    number: family::FORGE, 10;
+    reply: PatchDiff;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+
+    /// Has a member sign a bearer token for a person. It is valid while that node is a member.
+    /// `FEATURE_DISABLED` if the cluster trusts only other issuers.
+    pub struct IssueToken {
+        /// The name of its holder.
+        pub holder: String [MAX_HOLDER_NAME_BYTES],
+        /// What it allows.
+        pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
+        /// How long it is valid, in seconds; at most ten years.
+        pub ttl_seconds: u64,
+    }
+    number: family::FORGE, 11;
+    reply: IssuedToken;
+    kind: |_| READ;
+    needs: |_| Needs::Admin("create tokens");
+
+    /// Checks the token of the request, and tells whose it is.
+    pub struct WhoAmI {}
+    number: family::FORGE, 12;
+    reply: Identity;
+    kind: |_| READ;
+    needs: |_| Needs::AnyToken;
+}

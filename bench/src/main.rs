@@ -17,6 +17,7 @@ mod control;
 mod coordination;
 mod daemons;
 mod dns;
+mod git;
 mod jobs;
 mod kv;
 mod limits;
@@ -216,6 +217,16 @@ const MEASUREMENTS: &[Measurement] = &[
         name: "s3-get-64m",
         about: "the same read, 16 clients; MB/s, beside s3s-fs",
         run: objects::get_large,
+    },
+    Measurement {
+        name: "git-clone",
+        about: "git clones this project from three nodes; clones/s, beside git http-backend",
+        run: git::clone,
+    },
+    Measurement {
+        name: "git-push",
+        about: "git pushes one commit to three nodes; pushes/s, beside git http-backend",
+        run: git::push,
     },
     Measurement {
         name: "plugin-call",

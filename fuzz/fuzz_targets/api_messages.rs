@@ -36,7 +36,9 @@ fuzz_target!(|input: &[u8]| {
     aspen_dns::each_request(&mut check);
     aspen_jobs::each_request(&mut check);
     aspen_schedules::each_request(&mut check);
+    aspen_forge::requests::each_request(&mut check);
     aspen_hooks::each_request(&mut check);
+    aspen_ci::requests::each_request(&mut check);
 });
 
 fn check<R: Request>(frame: Option<&RequestFrame>, bytes: &Bytes) {

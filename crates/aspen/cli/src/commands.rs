@@ -2,25 +2,30 @@
 //! out: requests in, outcomes out.
 
 mod barrier;
+mod ci;
 mod cluster;
 pub(crate) mod completions;
 mod counter;
 mod dns;
 mod election;
+pub(crate) mod forge;
 mod guarded;
 mod held;
 mod hook;
+mod issue;
 mod job;
 mod kv;
 mod lease;
 mod lock;
 pub(crate) mod mesh;
+mod patch;
 mod pki;
 mod plugin;
 mod plugin_keys;
 mod proxy;
 mod queue;
 mod ratelimit;
+mod repo;
 mod run;
 mod rwlock;
 mod s3;
@@ -149,6 +154,15 @@ pub(crate) enum OfCluster {
     /// Start a webhook, a job or a plugin when keys, members, jobs, blobs or logs change.
     #[command(subcommand)]
     Hook(HookCommand),
+    /// Host git repositories, and log in to them.
+    #[command(subcommand)]
+    Repo(repo::RepoCommand),
+    /// Review and merge the branches of a repository.
+    Patch(patch::PatchArguments),
+    /// Track the bugs and tasks of a repository.
+    Issue(issue::IssueArguments),
+    /// Follow, start and stop the pipelines of a repository.
+    Ci(ci::CiArguments),
     /// Find the instances of services.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -196,6 +210,15 @@ Examples:
     Token(TokenCommand),
 }
 
+/// Whether a command sends the token of `repo login` if it is given no other.
+pub(crate) fn uses_saved_token(command: &OfCluster) -> bool {
+    match command {
+        OfCluster::Repo(command) => command.uses_saved_token(),
+        OfCluster::Patch(_) | OfCluster::Issue(_) | OfCluster::Ci(_) => true,
+        _ => false,
+    }
+}
+
 /// Checks the arguments before the command connects to a cluster.
 pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
     match command {
@@ -215,6 +238,10 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Job(_)
         | OfCluster::Worker(_)
         | OfCluster::Hook(_)
+        | OfCluster::Repo(_)
+        | OfCluster::Patch(_)
+        | OfCluster::Issue(_)
+        | OfCluster::Ci(_)
         | OfCluster::Service(_)
         | OfCluster::Dns(_)
         | OfCluster::Proxy(_)
@@ -252,6 +279,10 @@ pub(crate) async fn run(
         OfCluster::Job(command) => job::run(client, token, *command).await,
         OfCluster::Worker(command) => worker::run(client, token, command).await,
         OfCluster::Hook(command) => hook::run(client, command).await,
+        OfCluster::Repo(command) => repo::run(client, ticket, token, command).await,
+        OfCluster::Patch(arguments) => patch::run(client, arguments).await,
+        OfCluster::Issue(arguments) => issue::run(client, arguments).await,
+        OfCluster::Ci(arguments) => ci::run(client, arguments).await,
         OfCluster::Service(command) => service::run(client, command).await,
         OfCluster::Dns(command) => dns::run(client, command).await,
         OfCluster::Proxy(command) => proxy::run(client, command).await,

@@ -22,6 +22,7 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
 
 use crate::args::Cli;
+use crate::commands::forge::saved::TokenFile;
 use crate::commands::mesh::words;
 use crate::commands::{Command, OfCluster, TokenCommand, TokenSource};
 use crate::outcome::{Exit, Failure, Outcome};
@@ -65,7 +66,7 @@ fn parse() -> Result<(Cli, TicketSource), clap::Error> {
     Ok((Cli::from_arg_matches(&matches)?, source))
 }
 
-fn run(cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
+fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
     let command = match cli.command {
         Command::OfCluster(command) => command,
         Command::Completions { shell } => {
@@ -80,13 +81,29 @@ fn run(cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
     if let OfCluster::Token(TokenCommand::Offline(command)) = &command {
         return commands::token::offline(command);
     }
+    if let OfCluster::Ci(arguments) = &command
+        && let Some(outcome) = arguments.offline()
+    {
+        return outcome;
+    }
+    if let OfCluster::Repo(command) = &command {
+        cli.ticket = command.ticket().or(cli.ticket);
+    }
     let token = cli.token.as_deref().filter(|given| !given.trim().is_empty());
     let token = token.map(|given| token::token_from("--token", given)).transpose()?;
     let ticket = ticket::find(cli.ticket.as_deref(), named_by)?;
+    let token = match &command {
+        OfCluster::Repo(command) => command.piped_token()?.or(token),
+        _ => token,
+    };
     let source = TokenSource::new(token.as_ref().map(Token::to_text), cli.ticket.as_deref());
+    let file = TokenFile::of(&ticket.cluster_id);
+    let file = file.filter(|_| token.is_none() && commands::uses_saved_token(&command));
+    let saved = file.as_ref().map(TokenFile::read).transpose()?.flatten();
+    let file = file.filter(|_| saved.is_some());
     let options = ClientOptions {
         deadline: cli.timeout,
-        token: token.map(|token| token.record().clone()),
+        token: token.or(saved).map(|token| token.record().clone()),
         ..ClientOptions::default()
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -100,7 +117,10 @@ fn run(cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
         client.follow_ticket(&ticket, move || ticket::find(given.as_deref(), named_by).ok());
         let outcome = commands::run(&client, &ticket, &source, command).await;
         client.shutdown().await;
-        outcome
+        match file {
+            Some(file) => outcome.map_err(|failure| file.explain(failure)),
+            None => outcome,
+        }
     })
 }
 

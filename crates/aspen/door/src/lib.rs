@@ -13,4 +13,4 @@ pub use credentials::{Credentials, CredentialsError};
 pub use part::{Opening, PartDoor, WebPart};
 pub use refusal::Refusal;
 pub use tls::{Tls, TlsError};
-pub use web::{Access, HttpDoor, Web, WebError, WebServices};
+pub use web::{Access, HttpDoor, OwnAddress, Web, WebError, WebServices};

@@ -4,14 +4,18 @@
 //! sites reach none.
 
 use core::panic::Location;
+use std::convert::Infallible;
 use std::io;
 
 use aspen_api::cluster::GetLeader;
 use aspen_api::service::Services;
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
+use axum::http::header::HOST;
+use axum::http::request::Parts;
+use axum::http::uri::{Authority, Scheme};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
 use net_door::{Door, Listener, Stop, serve_http};
 use thiserror::Error;
 
@@ -49,6 +53,24 @@ pub enum Access {
     Machine,
     /// Everyone.
     Everyone,
+}
+
+/// The address under which a caller has reached the node, such as `https://a.example:7080`. Handlers take it as an
+/// argument, for links that they show to that caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnAddress(pub String);
+
+impl<S: Sync> FromRequestParts<S> for OwnAddress {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let is_encrypted = parts.extensions.get() == Some(&Scheme::HTTPS)
+            || parts.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let host =
+            parts.headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        let host = host.as_ref().map_or("localhost", Authority::as_str);
+        Ok(Self(format!("{}://{host}", if is_encrypted { "https" } else { "http" })))
+    }
 }
 
 /// The services as callers of the HTTP port have them.
@@ -166,7 +188,8 @@ impl Door for HttpDoor {
     const NAME: &'static str = "http";
 
     async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
-        let routes = listener.hosts().clone().guard(self.0);
+        let scheme = if listener.is_encrypted() { Scheme::HTTPS } else { Scheme::HTTP };
+        let routes = listener.hosts().clone().guard(self.0).layer(Extension(scheme));
         serve_http(listener, routes, stop).await;
         Ok(())
     }

@@ -32,6 +32,7 @@ bigFileThreshold = 32m
 [gc]
 auto = 0
 [pack]
+threads = 4
 windowMemory = 64m
 deltaCacheSize = 64m
 [repack]
@@ -103,6 +104,9 @@ fn load(cache: &Path, row: &RepoRow, revision: Revision) -> io::Result<Position>
     fs::create_dir_all(cache.join("objects/pack"))?;
     fs::create_dir(cache.join("refs"))?;
     fs::write(cache.join("config"), CONFIG)?;
+    // A repository must not hide files from its pipeline, or change them, through `git archive`.
+    fs::create_dir(cache.join("info"))?;
+    fs::write(cache.join("info/attributes"), "* -export-ignore -export-subst\n")?;
     write_refs(cache, &Refs::new(), &row.repo.settings.default_branch)?;
     let (name, boot) = (row.repo.name.clone(), BOOT.clone());
     Ok(Position { name, boot, revision, last_pack: 0, version: 0 })
@@ -144,7 +148,7 @@ pub(crate) async fn sync(
     if position.version == row.version {
         return Ok(());
     }
-    let (store, id) = (&forge.site.store, row.repo.id);
+    let (store, id) = (&forge.site.store, row.repo.content_id);
     let (range, at) = (rows::refs(id), Some(revision));
     let packs = rows::packs_after(store, (id, position.last_pack), at);
     let (packs, ref_rows) = tokio::try_join!(packs, rows::scan(store, range.clone(), at))?;

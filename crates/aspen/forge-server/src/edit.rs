@@ -156,7 +156,7 @@ impl Edit {
     }
 
     pub(crate) fn git(&self) -> Git {
-        let folder = self.forge.folder.join(format!("{}.git", self.row.repo.id));
+        let folder = self.forge.folder.join(format!("{}.git", self.row.repo.content_id));
         Git { program: self.forge.program.clone(), folder, quarantine: None }
     }
 
@@ -195,7 +195,7 @@ impl Edit {
 
     /// Sets or deletes a ref.
     pub(crate) fn set_ref(&mut self, name: &RefName, oid: Option<Oid>) {
-        let key = rows::git_ref(self.row.repo.id, name.as_str());
+        let key = rows::git_ref(self.row.repo.content_id, name.as_str());
         match oid {
             Some(oid) => {
                 self.set(key, &oid);
@@ -225,7 +225,7 @@ impl Edit {
         if let Some(pack) = pack {
             self.row.last_pack += 1;
             self.row.repo.bytes += pack.row.bytes;
-            self.set(rows::pack(self.row.repo.id, self.row.last_pack), &pack.row);
+            self.set(rows::pack(self.row.repo.content_id, self.row.last_pack), &pack.row);
             self.outdate_caches();
         }
         if self.row.receipts.len() >= REMEMBERED_EDITS {

@@ -3,10 +3,10 @@
 //! An event is a row, written by the transaction that causes it. So no push is missed, whoever leads. The service
 //! that starts pipelines deletes the row.
 
-use aspen_api::{Key, KeyRange, numbers, record};
-use aspen_forge::{Holder, Oid, RefName, RepoId, RepoName};
+use aspen_api::{Key, KeyRange, KeyValueStore, numbers, record};
+use aspen_forge::{Branch, Holder, Oid, RefName, RepoId, RepoName};
 
-use crate::rows;
+use crate::{Answer, Forge, rows};
 
 /// The file of a repository that defines its pipeline. A push causes an event only if its commit has this file.
 pub const PIPELINE_FILE: &str = ".aspen/ci.json";
@@ -62,5 +62,22 @@ impl Event {
     /// The key of an event. `after` is the revision of the repository's row before the transaction.
     pub(crate) fn key(&self, after: u64, index: usize) -> Key {
         rows::key(format!("{EVENTS}{after:016x}/{}/{index:04x}", self.repo_id))
+    }
+}
+
+impl Forge {
+    /// The key that exists as long as a repository has this name.
+    pub fn repo_key(name: &RepoName) -> Key {
+        rows::repo(name)
+    }
+
+    /// Keys of which one is set whenever a repository is removed.
+    pub fn removals() -> KeyRange {
+        rows::under(rows::REMOVED)
+    }
+
+    /// Whether a branch has the commits of an open patch.
+    pub async fn has_open_patch(&self, id: RepoId, branch: &Branch) -> Answer<bool> {
+        Ok(self.site.store.get(rows::open_patch(id, branch)).await?.item.is_some())
     }
 }

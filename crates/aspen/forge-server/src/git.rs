@@ -6,7 +6,6 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -15,82 +14,21 @@ use std::time::Duration;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::Oid;
 use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, stream};
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt, stream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::limits::{
-    GIT_COMMAND_TIME, GIT_PACK_TIME, GIT_QUEUE_TIME, MAX_GIT_ALLOCATION_BYTES,
-    MAX_GIT_OUTPUT_BYTES, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS,
+    GIT_COMMAND_TIME, GIT_PACK_TIME, MAX_GIT_ALLOCATION_BYTES, MAX_GIT_MEMORY_BYTES,
+    MAX_GIT_OUTPUT_BYTES, MAX_GIT_PACK_MEMORY_BYTES,
 };
+use crate::program::{Program, Turn};
 use crate::{Answer, unavailable};
 
-/// The first version with `merge-tree --write-tree`.
-const OLDEST: (u32, u32) = (2, 38);
 /// Bytes of git's error output that are kept.
 const ERROR_BYTES: usize = 4 << 10;
-
-/// The git of a node, and the turns of its processes.
-pub(crate) struct Program {
-    path: OnceCell<PathBuf>,
-    processes: Arc<Semaphore>,
-    fetches: Arc<Semaphore>,
-    pub(crate) pushes: Arc<Semaphore>,
-}
-
-impl Default for Program {
-    fn default() -> Self {
-        let turns = |count| Arc::new(Semaphore::new(count));
-        Self {
-            path: OnceCell::new(),
-            processes: turns(MAX_GIT_PROCESSES),
-            fetches: turns(MAX_GIT_TRANSFERS),
-            pushes: turns(MAX_GIT_TRANSFERS),
-        }
-    }
-}
-
-impl Program {
-    /// Where git is. `FEATURE_DISABLED` until one is installed that is new enough.
-    pub(crate) async fn path(&self) -> Answer<&PathBuf> {
-        self.path.get_or_try_init(find).await
-    }
-}
-
-async fn find() -> Answer<PathBuf> {
-    let missing = |found: &str| {
-        let (major, minor) = OLDEST;
-        let text = format!(
-            "repositories need git {major}.{minor} or newer on every member, and this node has {found}; install git"
-        );
-        ApiError::new(ErrorCode::FeatureDisabled, text)
-    };
-    let runs = |file: &PathBuf| {
-        file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    let files = std::env::split_paths(&folders).map(|folder| folder.join("git"));
-    let path = files.filter(|file| file.is_absolute()).find(runs).ok_or_else(|| missing("none"))?;
-    let output = Command::new(&path).arg("version").output().await.map_err(|_| missing("none"))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let mut numbers = text.split([' ', '.']).filter_map(|word| word.trim().parse().ok());
-    match numbers.next().zip(numbers.next()) {
-        Some(version) if version >= OLDEST => Ok(path),
-        _ => Err(missing(text.trim())),
-    }
-}
-
-/// Waits for a turn. `AT_CAPACITY` if none comes in time.
-pub(crate) async fn turn(turns: &Arc<Semaphore>) -> Answer<OwnedSemaphorePermit> {
-    let turn = timeout(GIT_QUEUE_TIME, turns.clone().acquire_owned()).await;
-    turn.ok().and_then(Result::ok).ok_or_else(|| {
-        let text =
-            "this node runs as many git processes as it may; try again, or use another member";
-        ApiError::new(ErrorCode::AtCapacity, text)
-    })
-}
 
 /// Git in one bare repository.
 #[derive(Clone)]
@@ -106,10 +44,11 @@ pub struct GitCall {
     git: Git,
     arguments: Vec<std::ffi::OsString>,
     variables: Vec<(&'static str, String)>,
-    input: Bytes,
+    input: Option<BoxStream<'static, Answer<Bytes>>>,
     files: (Option<File>, Option<File>),
     limit: usize,
     time: Duration,
+    memory: u64,
 }
 
 /// What a git command did.
@@ -133,11 +72,18 @@ impl Git {
             git: self.clone(),
             arguments: arguments.into_iter().map(|word| word.as_ref().to_owned()).collect(),
             variables: Vec::new(),
-            input: Bytes::new(),
+            input: None,
             files: (None, None),
             limit: MAX_GIT_OUTPUT_BYTES,
             time: GIT_COMMAND_TIME,
+            memory: MAX_GIT_MEMORY_BYTES,
         }
+    }
+
+    /// The server of fetches.
+    pub(crate) fn upload_pack(&self, options: &[&str]) -> GitCall {
+        let words = ["upload-pack", "--strict"].iter().chain(options).map(Path::new);
+        self.call(words.chain([&*self.folder])).for_packs()
     }
 
     /// Id and type of the object that each name stands for, such as `main^{commit}` or `main:README.md`; `None`
@@ -174,6 +120,9 @@ impl GitOutput {
         match (self.is_truncated, self.code) {
             (true, _) => Err(crate::too_large("git has more output than the node keeps in memory")),
             (false, Some(0)) => Ok(self.stdout),
+            (false, _) if self.stderr.to_lowercase().contains("out of memory") => {
+                Err(crate::too_large("git needs more memory than the node gives it"))
+            }
             (false, _) if self.stderr.contains("No space left on device") => {
                 Err(crate::file_error(io::ErrorKind::StorageFull.into()))
             }
@@ -196,7 +145,12 @@ impl GitCall {
     /// Gives the command bytes as its input.
     #[must_use]
     pub fn input(self, input: impl Into<Bytes>) -> Self {
-        Self { input: input.into(), ..self }
+        self.input_stream(stream::iter([Ok(input.into())]).boxed())
+    }
+
+    /// Gives the command its input as it comes. An error ends the input.
+    pub(crate) fn input_stream(self, input: BoxStream<'static, Answer<Bytes>>) -> Self {
+        Self { input: Some(input), ..self }
     }
 
     /// Gives the command a file as its input.
@@ -229,6 +183,18 @@ impl GitCall {
         Self { time, ..self }
     }
 
+    /// On Linux, lets the command allocate so many bytes in all, instead of 512 MiB; it then fails with `TOO_LARGE`.
+    /// A few small trees can name a billion files, and a diff keeps all names in memory.
+    #[must_use]
+    pub fn memory(self, memory: u64) -> Self {
+        Self { memory, ..self }
+    }
+
+    /// Gives the command the time and the memory to check or build a large pack.
+    pub(crate) fn for_packs(self) -> Self {
+        self.within(GIT_PACK_TIME).memory(MAX_GIT_PACK_MEMORY_BYTES)
+    }
+
     async fn spawn(&mut self) -> Answer<Child> {
         let Git { program, folder, quarantine } = &self.git;
         let mut command = Command::new(program.path().await?);
@@ -244,10 +210,14 @@ impl GitCall {
         let started = command.stderr(Stdio::piped()).kill_on_drop(true).spawn();
         let mut child =
             started.map_err(|error| unavailable(format!("cannot start git: {error}")))?;
-        if let Some(mut stdin) = child.stdin.take().filter(|_| !self.input.is_empty()) {
-            let input = std::mem::take(&mut self.input);
+        limit_memory(&child, self.memory);
+        if let Some((mut stdin, mut input)) = child.stdin.take().zip(self.input.take()) {
             // If git stops reading, its exit code says why.
-            tokio::spawn(async move { stdin.write_all(&input).await });
+            tokio::spawn(async move {
+                while let Some(Ok(piece)) = input.next().await
+                    && stdin.write_all(&piece).await.is_ok()
+                {}
+            });
         }
         Ok(child)
     }
@@ -255,7 +225,7 @@ impl GitCall {
     /// Runs the command. Its failure is no error. `TOO_LARGE` if its time runs out; `AT_CAPACITY` if too many
     /// others run.
     pub async fn run(mut self) -> Answer<GitOutput> {
-        let _turn = turn(&self.git.program.processes).await?;
+        let _turn = self.git.program.process_turn().await?;
         let mut child = self.spawn().await?;
         let (stdout, errors) = (child.stdout.take(), errors(&mut child, &self.git.folder));
         let finished = async {
@@ -289,10 +259,16 @@ impl GitCall {
 
     /// The output as it comes, without a limit on its size and for up to an hour. It ends with an error if the
     /// command fails. The command counts among the node's fetches.
-    pub async fn stream(
+    pub async fn stream(self) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
+        let turn = self.git.program.fetch_turn().await?;
+        self.stream_in(turn).await
+    }
+
+    /// The same in a turn that the caller has.
+    pub(crate) async fn stream_in(
         mut self,
+        turn: Turn,
     ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
-        let turn = turn(&self.git.program.fetches).await?;
         let mut child = self.spawn().await?;
         let (errors, deadline) =
             (errors(&mut child, &self.git.folder), Instant::now() + GIT_PACK_TIME);
@@ -313,6 +289,22 @@ impl GitCall {
         }))
     }
 }
+
+#[cfg(target_os = "linux")]
+fn limit_memory(child: &Child, bytes: u64) {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+        // It fails if the process has ended, or has a lower limit already.
+        let _ = prlimit(
+            Some(pid),
+            Resource::Data,
+            Rlimit { current: Some(bytes), maximum: Some(bytes) },
+        );
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_memory(_: &Child, _: u64) {}
 
 async fn read_up_to(pipe: Option<impl AsyncRead + Unpin>, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();

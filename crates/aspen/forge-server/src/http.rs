@@ -9,7 +9,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_door::{Access, Refusal, Web};
+use aspen_door::{Access, OwnAddress, Refusal, Web};
 use aspen_forge::{RepoName, Role};
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -19,8 +19,10 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
+use futures_util::TryStreamExt;
+use tokio::time::timeout;
 
-use crate::limits::MAX_GIT_REQUEST_BYTES;
+use crate::limits::{GIT_REQUEST_TIME, MAX_GIT_REQUEST_BYTES};
 use crate::{Answer, Forge, GitCall, Person, invalid, not_found, packet, receive, too_large};
 
 const FETCH: &str = "git-upload-pack";
@@ -57,12 +59,15 @@ pub(crate) fn page(forge: Arc<Forge>) -> Web {
         .route("/{team}/{name}", get(browse))
         .route("/{team}/{name}/info/refs", get(advertise))
         .route(&format!("/{{team}}/{{name}}/{FETCH}"), post(fetch))
-        .route(&format!("/{{team}}/{{name}}/{PUSH}"), post(push));
+        .route(&format!("/{{team}}/{{name}}/{PUSH}"), post(push))
+        .merge(crate::lfs::routes());
+    let routes = routes
+        .fallback(async || PasswordRefusal(not_found("repositories are at /git/TEAM/NAME.git")));
     // The forge checks tokens itself: git sends them as passwords.
     Web::new("/git", routes.with_state(forge)).open_to(Access::Everyone)
 }
 
-fn name(Path((team, name)): &Named) -> Answer<RepoName> {
+pub(crate) fn name(Path((team, name)): &Named) -> Answer<RepoName> {
     let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
     name.parse().map_err(|error: aspen_forge::InvalidName| not_found(error.to_string()))
 }
@@ -96,10 +101,7 @@ async fn upload_pack(
     headers: &HeaderMap,
     more: &[&str],
 ) -> Answer<GitCall> {
-    let git = forge.open(name).await?.git;
-    let arguments =
-        ["upload-pack", "--strict", "--stateless-rpc"].iter().chain(more).map(std::path::Path::new);
-    let call = git.call(arguments.chain([&*git.folder]));
+    let call = forge.open(name).await?.git.upload_pack(&[&["--stateless-rpc"], more].concat());
     Ok(if is_version_2(headers) { call.variable("GIT_PROTOCOL", "version=2") } else { call })
 }
 
@@ -110,7 +112,8 @@ async fn whole(headers: &HeaderMap, body: Body) -> Answer<Bytes> {
             "the request is incomplete, or has more than {MAX_GIT_REQUEST_BYTES} bytes"
         ))
     };
-    let bytes = to_bytes(body, MAX_GIT_REQUEST_BYTES).await.map_err(|_| large())?;
+    let bytes = timeout(GIT_REQUEST_TIME, to_bytes(body, MAX_GIT_REQUEST_BYTES)).await;
+    let bytes = bytes.ok().and_then(Result::ok).ok_or_else(large)?;
     match headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes) {
         None => Ok(bytes),
         Some(b"gzip" | b"x-gzip") => {
@@ -172,25 +175,29 @@ async fn fetch(
 ) -> Reply {
     let (name, _) = admit(&forge, &path, &headers, FETCH).await?;
     ensure_type(&headers, FETCH)?;
+    let turn = forge.program.fetch_turn().await?;
     let request = whole(&headers, body).await?;
-    let output = upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream().await?;
+    let output =
+        upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream_in(turn).await?;
     Ok(respond(FETCH, "result", Body::from_stream(output)))
 }
 
 async fn push(
     State(forge): State<Arc<Forge>>,
     path: Named,
+    OwnAddress(own): OwnAddress,
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
     ensure_type(&headers, PUSH)?;
-    let turn = crate::git::turn(&forge.program.pushes).await?;
+    let turn = forge.program.push_turn().await?;
     let body = match headers.contains_key(header::CONTENT_ENCODING) {
         true => whole(&headers, body).await?.into(),
         false => body,
     };
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let pages = format!("{host}/repos/{name}");
-    Ok(respond(PUSH, "result", receive::receive(forge, (name, person, pages), body, turn).await?))
+    let body = body.into_data_stream().map_err(|_| invalid("the connection broke during the push"));
+    let pages = Some(format!("{own}/repos/{name}"));
+    let report = receive::receive(forge, (name, person, pages), body, turn).await?;
+    Ok(respond(PUSH, "result", Body::from_stream(report)))
 }

@@ -15,10 +15,13 @@ mod edit;
 mod events;
 mod git;
 mod http;
+mod lfs;
 pub mod limits;
 mod merge;
+mod mesh;
 mod packet;
 mod person;
+mod program;
 mod push;
 mod quarantine;
 mod receive;
@@ -26,6 +29,8 @@ mod repos;
 mod reviews;
 mod rows;
 mod service;
+mod steps;
+mod tokens;
 mod upkeep;
 
 use std::collections::HashMap;
@@ -43,9 +48,10 @@ pub use events::{Cause, Event, PIPELINE_FILE};
 pub use git::{Git, GitCall, GitOutput};
 pub use http::PasswordRefusal;
 pub use person::Person;
+pub use tokens::{listed_token, listed_tokens};
 
 use crate::edit::Edit;
-use crate::git::Program;
+use crate::program::Program;
 
 /// The result of what the forge is asked.
 pub type Answer<T> = Result<T, ApiError>;
@@ -61,9 +67,10 @@ pub struct Forge {
     cleared: tokio::sync::OnceCell<()>,
     /// A lock for each repository in use, held while its row is read and its cache changes.
     locks: Mutex<HashMap<RepoName, Weak<tokio::sync::Mutex<()>>>>,
-    /// Held while repositories are counted and one is created.
+    /// Held while repositories or tokens are counted and one is added.
     creating: tokio::sync::Mutex<()>,
     chores: upkeep::Chores,
+    grants: mesh::Grants,
 }
 
 /// A repository whose cache has everything that was pushed before it was opened.
@@ -86,13 +93,15 @@ impl Forge {
             locks: Mutex::default(),
             creating: tokio::sync::Mutex::default(),
             chores: upkeep::Chores::default(),
+            grants: mesh::Grants::default(),
         })
     }
 
     /// Its service, git at `/git`, and its work in the background.
     pub fn part(self: &Arc<Self>) -> WebPart {
-        let service = service::ForgeService(self.clone());
-        let part = Part { referrers: vec![rows::referrer()], ..Part::service(service) };
+        let service = service::ForgeService::new(self.clone());
+        let referrers = vec![rows::referrer(), rows::lfs_referrer()];
+        let part = Part { referrers, ..Part::service(service) };
         WebPart::from(part.work(upkeep::run(self.clone()))).page(http::page(self.clone()))
     }
 

@@ -12,7 +12,7 @@ pub const MAX_REFS: usize = 100_000;
 pub const MAX_REFS_PER_TRANSACTION: usize = 900;
 /// Events of one transaction, 500 bytes each. Further refs of the push start no pipeline.
 pub const MAX_EVENTS_PER_TRANSACTION: usize = 32;
-/// Fetches that a node serves at once, and also pushes. Each is a git process with up to about 1 GiB.
+/// Fetches that a node serves at once, and also pushes. Each is a git process.
 pub const MAX_GIT_TRANSFERS: usize = 16;
 /// Other git processes of a node.
 pub const MAX_GIT_PROCESSES: usize = 16;
@@ -20,6 +20,10 @@ pub const MAX_GIT_PROCESSES: usize = 16;
 pub const GIT_QUEUE_TIME: Duration = Duration::from_secs(45);
 /// Bytes that a git process may allocate at once. It bounds the size of a file that is stored as a delta.
 pub const MAX_GIT_ALLOCATION_BYTES: u64 = 1 << 30;
+/// Memory of a git command that reads or merges.
+pub const MAX_GIT_MEMORY_BYTES: u64 = 512 << 20;
+/// Memory of a git command that checks or builds a pack: about 300 bytes for each object, and its largest files.
+pub const MAX_GIT_PACK_MEMORY_BYTES: u64 = 4 << 30;
 /// Output of a git command that is kept in memory, unless its caller names another limit.
 pub const MAX_GIT_OUTPUT_BYTES: usize = 16 << 20;
 /// Time for a git command that reads, unless its caller names another limit.
@@ -40,3 +44,17 @@ pub const MAX_CACHED_PACKS: usize = 24;
 pub const PUSHES_PER_COMBINATION: u64 = 128;
 /// Bytes of the packs that become one blob; they are on the disk three times meanwhile.
 pub const MAX_COMBINED_BYTES: u64 = 256 << 20;
+/// Clients that have asked for git through the mesh within [`GIT_GRANT_TIME`]; up to 8 KiB each.
+pub const MAX_GIT_GRANTS: usize = 4_096;
+/// Time for such a client to begin its call.
+pub const GIT_GRANT_TIME: Duration = Duration::from_secs(10);
+/// Time for the body of a request that is read whole.
+pub const GIT_REQUEST_TIME: Duration = Duration::from_secs(60);
+/// Bytes of an object of Git LFS. It passes through the node in pieces.
+pub const MAX_LFS_OBJECT_BYTES: u64 = 5 << 30;
+/// Objects in one request of Git LFS, which one read of the store looks up. Clients send 100.
+pub const MAX_LFS_BATCH_OBJECTS: usize = 1_000;
+/// Bytes of such a request, in memory.
+pub const MAX_LFS_BATCH_BYTES: usize = 256 << 10;
+/// Bytes of the node's address in the answer, which has it once for each object.
+pub const MAX_LFS_ADDRESS_BYTES: usize = 300;

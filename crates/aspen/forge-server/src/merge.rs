@@ -12,7 +12,8 @@ use aspen_forge::{Action, Holder, Oid, Patch, Review, ReviewKind, State, Strateg
 
 use crate::edit::Edit;
 use crate::quarantine::{NewPack, Quarantine};
-use crate::reviews::{Loaded, open_patch};
+use crate::reviews::Loaded;
+use crate::steps::open_patch;
 use crate::{Answer, Cause, Forge, Git, OpenRepo, Person, conflict, file_error, invalid};
 
 /// What the person who merges has chosen.

@@ -77,12 +77,19 @@ impl Forge {
     }
 
     /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has none
-    /// and the node requires tokens or other machines reach its HTTP port.
+    /// and the node requires tokens, other machines reach its HTTP port, or a proxy has passed the request on.
     pub async fn visitor(&self, headers: &HeaderMap) -> Answer<Person> {
-        match (Credentials::or_password(headers)?.token(), self.site.tokens) {
-            (Some(token), _) => self.holder(Origin::Door("http"), token.clone()).await,
-            (None, Some(TokenPolicy::Ignored | TokenPolicy::Optional)) => Ok(Person::Visitor),
-            (None, Some(TokenPolicy::Required) | None) => Err(unauthorized("a token is required")),
+        if let Some(token) = Credentials::or_password(headers)?.token() {
+            return self.holder(Origin::Door("http"), token.clone()).await;
+        }
+        let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip", "via"]
+            .iter()
+            .any(|name| headers.contains_key(*name));
+        match self.site.tokens {
+            Some(TokenPolicy::Ignored | TokenPolicy::Optional) if !is_proxied => {
+                Ok(Person::Visitor)
+            }
+            _ => Err(unauthorized("a token is required")),
         }
     }
 

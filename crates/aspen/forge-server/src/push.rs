@@ -41,11 +41,11 @@ pub(crate) struct Report {
 pub(crate) struct Push {
     pub(crate) forge: Arc<Forge>,
     pub(crate) repo: RepoName,
-    /// The repository whose objects the pack is checked against.
+    /// The content that the pack is checked against.
     pub(crate) id: RepoId,
     pub(crate) person: Person,
-    /// The address of the repository's pages.
-    pub(crate) pages: String,
+    /// The address of the repository's pages, if the push came over HTTP.
+    pub(crate) pages: Option<String>,
     pub(crate) is_atomic: bool,
 }
 
@@ -204,8 +204,8 @@ impl Push {
         let (nonce, mut known) = (random(), None);
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(&self.forge, &self.repo, nonce).await?;
-            if edit.row.repo.id != self.id {
-                return Err(conflict("the repository was removed during the push"));
+            if edit.row.repo.content_id != self.id {
+                return Err(conflict("the repository was removed or cleared during the push"));
             }
             let cache = edit.load_refs().await?;
             let tips = match &known {
@@ -339,11 +339,9 @@ impl Push {
             }
             (None, _, _) => return Ok(true),
         };
-        let (number, title, pages) = (summary.number, &summary.title, &self.pages);
-        report.notes.extend([
-            format!("{verb} patch {number}: {title}"),
-            format!("  {pages}/patches/{number}"),
-        ]);
+        let (number, title) = (summary.number, &summary.title);
+        report.notes.push(format!("{verb} patch {number}: {title}"));
+        report.notes.extend(self.pages.iter().map(|pages| format!("  {pages}/patches/{number}")));
         if tip.has_pipeline {
             edit.tell_of_patch(&self.person, Cause::Patch, &summary)
         } else {
@@ -352,11 +350,12 @@ impl Push {
     }
 }
 
-/// The first push decides the default branch, unless it has the branch that was chosen or that is protected.
+/// A first push without `main` decides the default branch, unless the settings name or protect one.
 fn adopt_default_branch(edit: &mut Edit, pushed: &[Branch]) {
     let settings = &mut edit.row.repo.settings;
     let usual = pushed.iter().find(|branch| branch.as_str() == "master").or(pushed.first());
-    let is_chosen = pushed.contains(&settings.default_branch)
+    let is_chosen = settings.default_branch.as_str() != "main"
+        || pushed.contains(&settings.default_branch)
         || settings.is_protected(&settings.default_branch);
     if let Some(branch) = usual.filter(|_| !is_chosen) {
         settings.default_branch = branch.clone();

@@ -7,11 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use aspen_api::{ApiError, ErrorCode};
-use net_blobs::{BlobError, KeepOptions};
+use net_blobs::{BlobError, KeepOptions, Part};
 use net_disk::DiskUsage;
 use tempfile::TempDir;
 
-use crate::limits::GIT_PACK_TIME;
 use crate::rows::{BLOB_NAME, PackRow};
 use crate::{Answer, Forge, Git, file_error, invalid, on_disk, unavailable};
 
@@ -43,7 +42,7 @@ pub(crate) fn ensure_room(folder: &Path, bytes: u64) -> io::Result<()> {
 fn blob_error(error: BlobError) -> ApiError {
     match error {
         BlobError::DiskFull(_) => ApiError::new(ErrorCode::DiskFull, error.to_string()),
-        _ => unavailable(format!("the cluster cannot store the pack: {error}")),
+        _ => unavailable(format!("the cluster cannot store the data: {error}")),
     }
 }
 
@@ -73,7 +72,7 @@ impl Quarantine {
     async fn index(&self, pack: &Path, checks: &[&str]) -> Answer<()> {
         let arguments = ["index-pack", "--stdin", "--fix-thin"].iter().chain(checks);
         let call = self.git.call(arguments).input_file(File::open(pack).map_err(file_error)?);
-        call.within(GIT_PACK_TIME).bytes().await.map(drop)
+        call.for_packs().bytes().await.map(drop)
     }
 
     /// Adds the objects of a pack that the cluster has.
@@ -83,7 +82,8 @@ impl Quarantine {
         let file = File::create(&path).map_err(file_error)?;
         forge.site.blobs.get(pack.blob, file).await.map_err(|error| {
             unavailable(format!(
-                "cannot fetch a pack of the repository: {error}. Start the members that are down"
+                "cannot fetch a pack of the repository: {error}. Start the members that are down. If the pack is lost \
+                 for good, run \"aspen-cli repo clear\" and push from a clone"
             ))
         })?;
         self.index(&path, &[]).await
@@ -139,18 +139,22 @@ impl Forge {
         Ok(folder)
     }
 
-    /// Stores a pack as a blob on three members, or at least on a majority of those that should have it.
     pub(crate) async fn store_pack(&self, pack: &Path) -> Answer<PackRow> {
-        let (file, options) =
-            (File::open(pack).map_err(file_error)?, KeepOptions::named(BLOB_NAME));
-        let stored = self.site.blobs.put(file, &options).await.map_err(blob_error)?;
+        let data = self.store_blob(File::open(pack).map_err(file_error)?).await?;
+        Ok(PackRow { blob: data.hash, bytes: data.bytes })
+    }
+
+    /// Stores a blob on three members, or at least on a majority of those that should have it.
+    pub(crate) async fn store_blob(&self, input: impl io::Read + Send + 'static) -> Answer<Part> {
+        let options = KeepOptions::named(BLOB_NAME);
+        let stored = self.site.blobs.put(input, &options).await.map_err(blob_error)?;
         let needed = self.site.member.member_entities().len().min(3) / 2 + 1;
         if stored.nodes.len() < needed {
             return Err(unavailable(
-                "only one member has stored the pack, and two must; start the members that are down, or free \
+                "only one member has stored the data, and two must; start the members that are down, or free \
                  space on their disks",
             ));
         }
-        Ok(PackRow { blob: stored.hash, bytes: stored.data.bytes })
+        Ok(stored.data)
     }
 }

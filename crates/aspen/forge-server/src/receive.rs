@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_forge::{Oid, RepoName};
-use axum::body::Body;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, stream};
 use tokio::io::AsyncWriteExt;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::edit::Edit;
 use crate::limits::{GIT_PACK_TIME, MAX_PUSH_BYTES};
 use crate::packet::{self, FLUSH, Reader};
+use crate::program::Turn;
 use crate::push::{Command, Push, Report};
 use crate::quarantine::{Quarantine, ensure_room};
 use crate::{Answer, Forge, Person, file_error, invalid, random, too_large, unavailable};
@@ -118,7 +118,7 @@ async fn spool(
         file.write_all(&piece).await.map_err(file_error)?;
     }
     file.flush().await.map_err(file_error)?;
-    Ok((open.repo.id, (bytes > EMPTY_PACK).then_some(objects)))
+    Ok((open.repo.content_id, (bytes > EMPTY_PACK).then_some(objects)))
 }
 
 /// The report as a client with these capabilities reads it.
@@ -152,27 +152,24 @@ fn encode(report: &Report, names: &[String], (wants_status, has_bands): (bool, b
 /// client leaves.
 pub(crate) async fn receive(
     forge: Arc<Forge>,
-    (repo, person, pages): (RepoName, Person, String),
-    body: Body,
-    turn: OwnedSemaphorePermit,
-) -> Answer<Body> {
-    let cut = |piece: Result<Bytes, _>| {
-        piece.map_err(|_| invalid("the connection broke during the push"))
-    };
-    let mut reader = Reader::new(body.into_data_stream().map(cut));
+    (repo, person, pages): (RepoName, Person, Option<String>),
+    body: impl Stream<Item = Answer<Bytes>> + Unpin,
+    turn: Turn,
+) -> Answer<impl Stream<Item = Answer<Bytes>> + Send + 'static> {
+    let mut reader = Reader::new(body);
     let arrived = timeout(GIT_PACK_TIME, async {
         let head = Head::read(&mut reader).await?;
-        // Git asks so whether it may push, before it sends a large pack.
-        if head.commands.is_empty() {
-            return Ok(None);
+        // Deletions come without a pack. So does the empty push by which git asks whether it may push.
+        if head.commands.iter().all(|command| command.new.is_none()) {
+            return Ok((head, forge.repo(&repo).await.map(|repo| (repo.content_id, None))));
         }
         let spooled = spool(&forge, &repo, &mut reader).await;
         // Git reads the reason for a refusal only after it has sent everything.
         while spooled.is_err() && reader.rest().await.is_ok_and(|rest| rest.is_some()) {}
-        Answer::Ok(Some((head, spooled)))
+        Answer::Ok((head, spooled))
     });
     let late = |_| too_large("the push took more than an hour; push older commits first");
-    let Some((head, spooled)) = arrived.await.map_err(late)?? else { return Ok(Body::empty()) };
+    let (head, spooled) = arrived.await.map_err(late)??;
     let names: Vec<_> = head.commands.iter().map(|command| command.name.clone()).collect();
     let (wishes, is_atomic) =
         ((head.has("report-status"), head.has("side-band-64k")), head.has("atomic"));
@@ -189,18 +186,71 @@ pub(crate) async fn receive(
         };
         encode(&report, &names, wishes)
     });
-    Ok(Body::from_stream(stream::unfold(Some(decided), move |decided| async move {
-        let mut decided = decided?;
+    Ok(keep_alive(decided, wishes.1))
+}
+
+/// The report when it is ready. Until then, empty packets for a client with side bands.
+fn keep_alive(report: JoinHandle<Bytes>, has_bands: bool) -> impl Stream<Item = Answer<Bytes>> {
+    stream::unfold(Some(report), move |report| async move {
+        let mut report = report?;
         loop {
-            match timeout(KEEPALIVE, &mut decided).await {
-                Ok(report) => {
-                    return Some((report.map_err(|_| unavailable("the node stops")), None));
-                }
-                Err(_) if wishes.1 => {
-                    return Some((Ok(Bytes::from_static(b"0005\x01")), Some(decided)));
+            match timeout(KEEPALIVE, &mut report).await {
+                Ok(done) => return Some((done.map_err(|_| unavailable("the node stops")), None)),
+                Err(_) if has_bands => {
+                    return Some((Ok(Bytes::from_static(b"0005\x01")), Some(report)));
                 }
                 Err(_) => {}
             }
         }
-    })))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    /// The head of a request that arrives in pieces of three bytes, and the bytes after it.
+    async fn read(request: &[u8]) -> Answer<(Head, Vec<u8>)> {
+        let pieces = request.chunks(3).map(|piece| Ok(Bytes::copy_from_slice(piece)));
+        let (mut reader, mut rest) = (Reader::new(stream::iter(pieces)), Vec::new());
+        let head = Head::read(&mut reader).await?;
+        while let Some(piece) = reader.rest().await? {
+            rest.extend(piece);
+        }
+        Ok((head, rest))
+    }
+
+    fn request() -> Vec<u8> {
+        let (mut request, one) = (Vec::new(), Oid([1; 20]));
+        packet::put(&mut request, &format!("shallow {one}"));
+        packet::put(&mut request, &format!("{NOTHING} {one} refs/heads/a\0 atomic push-options"));
+        packet::put(&mut request, &format!("{one} {NOTHING} refs/tags/b"));
+        request.extend(FLUSH);
+        packet::put(&mut request, "patch=A title");
+        [&request, FLUSH, b"PACK"].concat()
+    }
+
+    #[tokio::test]
+    async fn commands_options_and_the_pack_are_told_apart() {
+        let ((head, rest), one) = (read(&request()).await.unwrap(), Some(Oid([1; 20])));
+        let command = |old, new, name: &str| Command { old, new, name: name.to_owned() };
+        assert_eq!(
+            head.commands,
+            [command(None, one, "refs/heads/a"), command(one, None, "refs/tags/b")]
+        );
+        assert!(head.has("atomic") && head.options == ["patch=A title"] && rest == b"PACK");
+    }
+
+    #[tokio::test]
+    async fn a_cut_request_is_an_error_and_a_damaged_one_no_panic() {
+        let request = request();
+        for at in 0..request.len() - b"PACK".len() {
+            assert!(read(&request[..at]).await.is_err(), "{at}");
+            for byte in [0, b'0', b'1', b'f', b' ', 0xff] {
+                let _ = read(&[&request[..at], &[byte], &request[at + 1..]].concat()).await;
+            }
+        }
+    }
 }

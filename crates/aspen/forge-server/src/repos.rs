@@ -104,6 +104,7 @@ impl Forge {
         let repo = Repo {
             name: name.clone(),
             id: RepoId(random()),
+            content_id: RepoId(random()),
             settings,
             created_ms: self.site.member.wall_ms(),
             pushed_ms: None,
@@ -153,12 +154,35 @@ impl Forge {
         Err(overtaken())
     }
 
+    /// Gives a repository new, empty content. The leader deletes the rows of the old content afterwards.
+    pub(crate) async fn clear(self: &Arc<Self>, name: &RepoName, nonce: u64) -> Answer<Repo> {
+        for _ in 0..MAX_EDIT_ATTEMPTS {
+            let mut edit = Edit::begin(self, name, nonce).await?;
+            if edit.receipt().is_some() {
+                return Ok(edit.row.repo);
+            }
+            edit.set(rows::removed(edit.row.repo.content_id), name);
+            let repo = Repo {
+                content_id: RepoId(random()),
+                bytes: 0,
+                pushed_ms: None,
+                ..edit.row.repo.clone()
+            };
+            (edit.row.repo, edit.row.last_pack) = (repo.clone(), 0);
+            if edit.commit(&mut None).await? {
+                return Ok(repo);
+            }
+        }
+        Err(overtaken())
+    }
+
     /// Ends a repository at once. The leader deletes its other rows afterwards (`upkeep.rs`).
     pub(crate) async fn remove(self: &Arc<Self>, name: &RepoName) -> Answer<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, random()).await?;
             let repo = edit.row.repo.clone();
             edit.set(rows::removed(repo.id), name);
+            edit.set(rows::removed(repo.content_id), name);
             if edit.commit_removal().await? {
                 return Ok(repo);
             }

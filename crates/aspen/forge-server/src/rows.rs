@@ -1,32 +1,35 @@
-//! The rows of the forge in the store. Numbers in keys have 16 hexadecimal digits.
+//! The rows of the forge in the store. Numbers in keys have 16 hexadecimal digits. ID is the id of a repository,
+//! and CONTENT the id of its content.
 //!
 //! ```text
 //! forge:repo/NAME                     a repository (RepoRow)
-//! forge:pack/ID/SEQUENCE              a pack (PackRow). It may need objects of earlier packs.
-//! forge:in/ID/ref/REF                 the object that a ref names
+//! forge:pack/CONTENT/SEQUENCE         a pack (PackRow). It may need objects of earlier packs.
+//! forge:lfs/CONTENT/SHA256            the blob of an object of Git LFS (Part)
+//! forge:in/CONTENT/ref/REF            the object that a ref names
 //! forge:in/ID/change/NUMBER/CHANGE    a signed change of a review
 //! forge:in/ID/issue/NUMBER            the fold of an issue's changes, for lists (Summary); also patch/NUMBER
 //! forge:in/ID/open/BRANCH             the number of the branch's open patch
-//! forge:removed/ID                    a removed repository whose other rows are not deleted yet
+//! forge:removed/ID                    a removed repository or content whose rows are not deleted yet
 //! forge:event/..                      what pipelines have not seen yet (Event)
 //! ```
 
 use aspen_api::codec::Wire;
-use aspen_api::kv::{KeyValue, ScanKeys};
+use aspen_api::kv::{BatchRead, Consistency, Item, KeyValue, ScanKeys};
 use aspen_api::{Key, KeyRange, KeyValueStore, Prefix, Request, Revision, record};
 use aspen_forge::{Branch, ChangeId, Repo, RepoId, RepoName, ReviewKind};
 use aspen_part::{AnyStore, Referrer};
-use net_blobs::BlobHash;
+use net_blobs::{BlobHash, Part};
 
 use crate::Answer;
 use crate::edit::patiently;
 use crate::limits::REMEMBERED_EDITS;
 
-/// The name that keeps the blobs of packs.
+/// The name that keeps the blobs of packs and of LFS objects.
 pub(crate) const BLOB_NAME: &str = "git";
 pub(crate) const REPOS: &str = "forge:repo/";
 pub(crate) const REMOVED: &str = "forge:removed/";
 const PACKS: &str = "forge:pack/";
+const LFS_OBJECTS: &str = "forge:lfs/";
 
 record! {
     /// A change of a repository that was committed.
@@ -69,6 +72,14 @@ pub(crate) fn referrer() -> Referrer {
     }
 }
 
+pub(crate) fn lfs_referrer() -> Referrer {
+    Referrer {
+        name: BLOB_NAME,
+        prefix: LFS_OBJECTS,
+        blobs: |value| Ok(vec![Part::from_newer(value.to_vec().into())?.hash]),
+    }
+}
+
 pub(crate) fn key(text: String) -> Key {
     Key::new(text).expect("names are far shorter than keys")
 }
@@ -93,9 +104,13 @@ pub(crate) fn removed(id: RepoId) -> Key {
     key(format!("{REMOVED}{id}"))
 }
 
-/// All rows of a repository but its own row.
-pub(crate) fn content(id: RepoId) -> [KeyRange; 2] {
-    [under(format!("forge:in/{id}/")), packs(id)]
+/// All rows under the id of a repository or of its content.
+pub(crate) fn content(id: RepoId) -> [KeyRange; 3] {
+    [under(format!("forge:in/{id}/")), packs(id), under(format!("{LFS_OBJECTS}{id}/"))]
+}
+
+pub(crate) fn lfs_object(id: RepoId, oid: &str) -> Key {
+    key(format!("{LFS_OBJECTS}{id}/{oid}"))
 }
 
 pub(crate) fn packs(id: RepoId) -> KeyRange {
@@ -159,6 +174,19 @@ pub(crate) async fn scan(
     }
 }
 
+/// The rows of up to 1,000 keys, at a revision or at the newest one.
+pub(crate) async fn read_all(
+    store: &AnyStore,
+    keys: Vec<Key>,
+    revision: Option<Revision>,
+) -> Answer<Vec<Option<Item>>> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let read = BatchRead { keys, consistency: Consistency::Linearizable, revision };
+    Ok(patiently(|| store.batch_read(read.clone())).await?.items)
+}
+
 /// The packs of a repository after a sequence number, oldest first.
 pub(crate) async fn packs_after(
     store: &AnyStore,
@@ -168,4 +196,58 @@ pub(crate) async fn packs_after(
     let range = between(&packs(id), Some(pack(id, sequence + 1)), None)?;
     let read = |row: KeyValue| Ok((number_of(&row.key)?, PackRow::from_newer(row.item.value)?));
     scan(store, range, revision).await?.into_iter().map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use aspen_forge::{Oid, RepoSettings};
+
+    use super::*;
+    use crate::{Cause, Event};
+
+    #[test]
+    fn rows_keep_their_bytes() {
+        let (name, branch) = ("a/b".parse::<RepoName>().unwrap(), "m".parse::<Branch>().unwrap());
+        let settings = RepoSettings {
+            description: "d".into(),
+            default_branch: branch.clone(),
+            protected: vec![branch.clone()],
+            required_approvals: 3,
+        };
+        let repo = Repo {
+            name: name.clone(),
+            id: RepoId(1),
+            content_id: RepoId(2),
+            settings,
+            created_ms: 4,
+            pushed_ms: Some(5),
+            bytes: 6,
+            open_issues: 7,
+            open_patches: 8,
+        };
+        let receipts = vec![Receipt { nonce: 12, number: 13 }];
+        let row = RepoRow { repo, version: 9, last_pack: 10, last_number: 11, receipts };
+        let bytes = b"\x03a/b\x01\x02\x01d\x01m\x01\x01m\x03\x04\x01\x05\x06\x07\x08\x09\x0a\x0b\x01\x0c\x0d";
+        assert_eq!(row.to_bytes(), bytes[..]);
+        assert_eq!(
+            PackRow { blob: BlobHash([7; 32]), bytes: 5 }.to_bytes(),
+            [&[7; 32][..], &[5]].concat()
+        );
+        let event = Event {
+            repo: name,
+            repo_id: RepoId(1),
+            cause: Cause::Approval,
+            ref_name: branch.to_ref(),
+            before: None,
+            commit: Oid([9; 20]),
+            patch: Some(4),
+            actor: "x".parse().unwrap(),
+            may_run_commands: true,
+            time_ms: 5,
+        };
+        let bytes = [&b"\x03a/b\x01\x03\x0crefs/heads/m\0"[..], &[9; 20], b"\x01\x04\x01x\x01\x05"];
+        assert_eq!(event.to_bytes(), bytes.concat());
+    }
 }

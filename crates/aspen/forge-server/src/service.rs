@@ -1,20 +1,33 @@
 //! The service: which request means what, and which role it needs.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, family};
-use aspen_auth::{Audience, Claims, Token};
-use aspen_forge::limits::MAX_ISSUED_TOKEN_SECONDS;
+use aspen_api::family;
+use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
 use aspen_forge::requests::{
-    ChangeReview, ConfigureRepo, CreateRepo, GetPatchDiff, GetRepo, GetReview, Identity,
-    IssueToken, IssuedToken, ListRepos, ListReviews, OpenIssue, OpenPatch, RemoveRepo, WhoAmI,
+    ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, GetPatchDiff, GetRepo, GetReview, Identity,
+    IssueToken, ListRepos, ListReviews, ListTokens, OpenIssue, OpenPatch, RemoveRepo, RevokeTokens,
+    WhoAmI,
 };
 use aspen_forge::{RepoName, Role};
+use net_node::Served;
+use net_types::lock;
+use prometheus::core::Collector;
 
-use crate::{Answer, Forge, Person, invalid, random};
+use crate::{Answer, Forge, Person, mesh, random};
 
-pub(crate) struct ForgeService(pub(crate) Arc<Forge>);
+pub(crate) struct ForgeService {
+    forge: Arc<Forge>,
+    /// Git through the mesh.
+    served: Mutex<Option<Served>>,
+}
+
+impl ForgeService {
+    pub(crate) fn new(forge: Arc<Forge>) -> Self {
+        Self { forge, served: Mutex::default() }
+    }
+}
 
 /// Names a request in all of its attempts.
 fn nonce(caller: &Caller) -> u64 {
@@ -32,36 +45,6 @@ impl Forge {
         person.ensure(role, repo)?;
         Ok(person)
     }
-
-    async fn issue_token(&self, caller: &Caller, request: IssueToken) -> Answer<IssuedToken> {
-        // A node that checks no tokens has let the request pass, whatever its token allows.
-        if matches!(self.caller(caller).await?, Person::Holder(_, grant) if !grant.is_admin()) {
-            return Err(ApiError::new(
-                ErrorCode::Forbidden,
-                "only the capability admin creates tokens",
-            ));
-        }
-        if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&request.ttl_seconds) {
-            return Err(invalid("a token is valid for at least one second and at most ten years"));
-        }
-        let (issuer, now) = (self.site.mesh.entity_id(), self.site.member.wall_ms() / 1_000);
-        let end = now + request.ttl_seconds;
-        let claims = Claims::root(issuer, Audience::Bearer {}, request.capabilities, now, end);
-        let nonce = Some([random(), random()].map(u64::to_le_bytes).concat().into());
-        let token = Claims { nonce, ..claims }
-            .named(&request.holder)
-            .and_then(|claims| Token::sign_with(claims, &*self.site.sign))
-            .map_err(|error| invalid(error.to_string()))?;
-        match (self.site.check_token)(Origin::Process, token.record().clone()).await {
-            Ok(_) => Ok(IssuedToken { token: token.to_text(), expires_ms: end * 1_000 }),
-            Err(error) if error.code == ErrorCode::Unauthorized => {
-                let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
-                            \"aspen-cli token create --name NAME\" and one of these keys";
-                Err(ApiError::new(ErrorCode::FeatureDisabled, text))
-            }
-            Err(error) => Err(error),
-        }
-    }
 }
 
 impl Service for ForgeService {
@@ -69,12 +52,34 @@ impl Service for ForgeService {
         Family { number: family::FORGE, name: "forge", tier: Tier::Native }
     }
 
+    fn start(&self) -> BoxFuture<'_, Answer<()>> {
+        Box::pin(async {
+            mesh::serve(&self.forge).map(|served| *lock(&self.served) = Some(served))
+        })
+    }
+
+    fn stop(&self, _: Duration) -> BoxFuture<'_, ()> {
+        let served = lock(&self.served).take();
+        Box::pin(async move { drop(served) })
+    }
+
+    fn collectors(&self) -> Vec<Box<dyn Collector>> {
+        vec![self.forge.program.clone().collector()]
+    }
+
     fn routes(self: Arc<Self>) -> Routes {
-        review_routes(repo_routes(&self.0), &self.0)
-            .on(&self.0, |forge, caller, request: IssueToken| async move {
+        review_routes(repo_routes(&self.forge), &self.forge)
+            .on(&self.forge, mesh::open)
+            .on(&self.forge, |forge, caller, request: IssueToken| async move {
                 forge.issue_token(&caller, request).await
             })
-            .on(&self.0, |forge, caller, _: WhoAmI| async move {
+            .on(&self.forge, |forge, caller, _: ListTokens| async move {
+                forge.list_tokens(&caller).await
+            })
+            .on(&self.forge, |forge, caller, request: RevokeTokens| async move {
+                forge.revoke_tokens(&caller, &request).await
+            })
+            .on(&self.forge, |forge, caller, _: WhoAmI| async move {
                 Ok(Identity { holder: forge.caller(&caller).await?.holder().ok().cloned() })
             })
     }
@@ -93,6 +98,10 @@ fn repo_routes(forge: &Arc<Forge>) -> Routes {
         .on(forge, |forge, caller, request: RemoveRepo| async move {
             forge.admit(&caller, Role::Admin, &request.name).await?;
             forge.remove(&request.name).await
+        })
+        .on(forge, |forge, caller, request: ClearRepo| async move {
+            forge.admit(&caller, Role::Admin, &request.name).await?;
+            forge.clear(&request.name, nonce(&caller)).await
         })
         .on(forge, |forge, caller, request: GetRepo| async move {
             forge.admit(&caller, Role::Read, &request.name).await?;

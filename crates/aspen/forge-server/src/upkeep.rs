@@ -78,7 +78,10 @@ pub(crate) async fn run(forge: Arc<Forge>) {
             let done = match &next {
                 Some((Chore::Repack, name)) => repack(&forge, name).await,
                 Some((Chore::Combine, name)) => combine(&forge, name).await,
-                None => Ok(forge.chores.added.notified().await),
+                None => {
+                    forge.chores.added.notified().await;
+                    continue;
+                }
             };
             if let Err(error) = done.or_else(ignore_removal) {
                 tracing::warn!(%error, chore = ?next, "the upkeep of a repository failed");
@@ -111,16 +114,15 @@ fn ignore_removal(error: aspen_api::ApiError) -> Answer<()> {
 /// Neither command drops an object, and readers go on meanwhile.
 async fn repack(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     let open = forge.open(name).await?;
+    // A git that was killed leaves its lock, and no other one writes this index.
+    let _ =
+        fs::remove_file(open.git.folder.join("objects/info/commit-graphs/commit-graph-chain.lock"));
     let graph =
         ["commit-graph", "write", "--reachable", "--split", "--changed-paths", "--no-progress"];
-    open.git.call(graph).within(GIT_PACK_TIME).bytes().await?;
+    let indexed = open.git.call(graph).within(GIT_PACK_TIME).bytes().await;
     crate::quarantine::ensure_room(&open.git.folder, open.repo.bytes).map_err(file_error)?;
-    open.git
-        .call(["repack", "-d", "-q", "--geometric=2"])
-        .within(GIT_PACK_TIME)
-        .bytes()
-        .await
-        .map(drop)
+    let repack = open.git.call(["repack", "-d", "-q", "--geometric=2"]);
+    repack.for_packs().bytes().await.and(indexed).map(drop)
 }
 
 /// The newest packs that are worth combining. A pack that is larger than all later ones together stays, so each
@@ -157,7 +159,7 @@ fn object_ids(indexes: &[PathBuf]) -> io::Result<BTreeSet<Vec<u8>>> {
 /// that has these packs needs nothing, and any other cache fetches the new pack.
 pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     let edit = Edit::begin(forge, name, random()).await?;
-    let (git, id, store) = (edit.sync().await?, edit.row.repo.id, &forge.site.store);
+    let (git, id, store) = (edit.sync().await?, edit.row.repo.content_id, &forge.site.store);
     let all = rows::packs_after(store, (id, 0), Some(edit.revision())).await?;
     drop(edit);
     let old = to_combine(&all);
@@ -166,7 +168,7 @@ pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     for _ in 0..MAX_EDIT_ATTEMPTS {
         let mut edit = Edit::begin(forge, name, random()).await?;
         let now = rows::packs_after(store, (id, first - 1), Some(edit.revision())).await?;
-        if edit.row.repo.id != id || !now.starts_with(old) {
+        if edit.row.repo.content_id != id || !now.starts_with(old) {
             return Ok(());
         }
         for (sequence, pack) in old {
@@ -194,7 +196,7 @@ async fn join(forge: &Forge, scratch: &Quarantine, packs: &[(u64, PackRow)]) -> 
     let arguments =
         ["pack-objects", "--stdin-packs", "--delta-base-offset", "--quiet"].map(Path::new);
     let call = scratch.git.call(arguments.into_iter().chain([&*start])).input(names);
-    let hash = call.within(GIT_PACK_TIME).run().await?.oid()?;
+    let hash = call.for_packs().run().await?.oid()?;
     let index = scratch.file(&format!("joined-{hash}.idx"));
     let pack = index.with_extension("pack");
     match on_disk(move || Ok(object_ids(&indexes)? == object_ids(&[index])?)).await? {
@@ -217,7 +219,7 @@ pub(crate) async fn evict(forge: &Forge) -> Answer<()> {
     for (name, cache) in caches.await? {
         let _lock = forge.lock(&name).await;
         match forge.row(&name, Instant::now()).await {
-            Ok((row, _)) if cache.ends_with(format!("{}.git", row.repo.id)) => {}
+            Ok((row, _)) if cache.ends_with(format!("{}.git", row.repo.content_id)) => {}
             Err(error) if error.code != ErrorCode::NotFound => return Err(error),
             Ok(_) | Err(_) => on_disk(move || cache::remove(&cache)).await?,
         }

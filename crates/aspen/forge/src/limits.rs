@@ -24,5 +24,7 @@ pub const MAX_REVIEW_CHANGES: usize = 2_000;
 pub const MAX_REVIEW_BYTES: usize = 8 << 20;
 /// Bytes of a diff in an answer.
 pub const MAX_DIFF_BYTES: usize = 4 << 20;
-/// Longest life of a token that a node issues, in seconds: ten years.
-pub const MAX_ISSUED_TOKEN_SECONDS: u64 = 3_650 * 86_400;
+/// Longest life of a token that a node issues, in seconds: five years.
+pub const MAX_ISSUED_TOKEN_SECONDS: u64 = 1_827 * 86_400;
+/// Tokens that nodes have issued and that are still valid. One answer lists them, with up to 4 KiB each.
+pub const MAX_ISSUED_TOKENS: usize = 3_000;

@@ -24,6 +24,8 @@ record! {
         pub name: RepoName,
         /// Its id.
         pub id: RepoId,
+        /// Names its refs and objects. It changes when the repository is cleared.
+        pub content_id: RepoId,
         /// Its settings.
         pub settings: RepoSettings,
         /// When it was created, in Unix milliseconds.

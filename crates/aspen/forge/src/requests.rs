@@ -12,7 +12,7 @@ use aspen_auth::limits::{MAX_HOLDER_NAME_BYTES, MAX_REPO_NAME_BYTES};
 use bytes::Bytes;
 
 use crate::limits::{
-    MAX_COMMENT_BYTES, MAX_COMMENT_PATH_BYTES, MAX_DIFF_BYTES, MAX_FORGE_PAGE,
+    MAX_COMMENT_BYTES, MAX_COMMENT_PATH_BYTES, MAX_DIFF_BYTES, MAX_FORGE_PAGE, MAX_ISSUED_TOKENS,
     MAX_PROTECTED_BRANCHES, MAX_TITLE_BYTES,
 };
 use crate::{Branch, Holder, Oid, Repo, RepoName, Review, ReviewKind, State, Strategy, Summary};
@@ -108,12 +108,41 @@ record! {
         pub expires_ms: u64,
     }
 
+    /// A token that a member has signed, without its secret.
+    pub struct ListedToken {
+        /// Its id, in 64 hexadecimal digits.
+        pub id: String [64],
+        /// The name of its holder.
+        pub holder: String [MAX_HOLDER_NAME_BYTES],
+        /// What it allows.
+        pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
+        /// When it expires, in Unix milliseconds.
+        pub expires_ms: u64,
+    }
+
+    /// The answer to [`ListTokens`] and [`RevokeTokens`].
+    pub struct TokenList {
+        /// The tokens.
+        pub tokens: Vec<ListedToken> [MAX_ISSUED_TOKENS],
+    }
+
+    /// The answer to [`OpenGit`].
+    pub struct GitOpened {
+        /// Time in which the call must begin, in milliseconds.
+        pub ttl_ms: u64,
+    }
+
     /// The answer to [`WhoAmI`].
     pub struct Identity {
         /// The holder of the request's token; absent without a token.
         pub holder: Option<Holder>,
     }
 }
+
+/// The service of the mesh that carries git's protocol; see [`OpenGit`].
+pub const GIT_SERVICE: &str = "aspen.git";
+/// Its duplex method. Messages are bytes: first the encoded [`OpenGit`], and an empty one at the end of the input.
+pub const GIT_METHOD: &str = "connect";
 
 const READ: Kind = Kind::Read(Consistency::Linearizable);
 
@@ -269,19 +298,19 @@ request! {
     kind: |_| READ;
     needs: |_| Needs::AnyToken;
 
-    /// Has a member sign a bearer token for a person. It is valid while that node is a member.
+    /// Has a member sign a bearer token for a person. The cluster lists it, so it outlives that member.
     /// `FEATURE_DISABLED` if the cluster trusts only other issuers.
     pub struct IssueToken {
         /// The name of its holder.
         pub holder: String [MAX_HOLDER_NAME_BYTES],
-        /// What it allows.
+        /// What it allows: roles in repositories, and `shell`.
         pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
-        /// How long it is valid, in seconds; at most ten years.
+        /// How long it is valid, in seconds; at most five years.
         pub ttl_seconds: u64,
     }
     number: family::FORGE, 11;
     reply: IssuedToken;
-    kind: |_| READ;
+    kind: |_| Kind::Write;
     needs: |_| Needs::Admin("create tokens");
 
     /// Checks the token of the request, and tells whose it is.
@@ -290,4 +319,46 @@ request! {
     reply: Identity;
     kind: |_| READ;
     needs: |_| Needs::AnyToken;
+
+    /// Asks a member to let the caller's node fetch or push through the mesh, by a call of [`GIT_SERVICE`].
+    pub struct OpenGit {
+        /// The repository.
+        pub repo: RepoName,
+        /// Whether git pushes, which needs a token with the role `write`.
+        pub is_push: bool,
+    }
+    number: family::FORGE, 13;
+    reply: GitOpened;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::AnyToken;
+
+    /// Removes all refs and objects of a repository, and keeps its settings and reviews. It needs no pack, so it
+    /// also works after packs were lost. Needs the role `admin`.
+    pub struct ClearRepo {
+        /// The repository.
+        pub name: RepoName,
+    }
+    number: family::FORGE, 14;
+    reply: Repo;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::AnyToken;
+
+    /// Lists the tokens of [`IssueToken`] that are not revoked, by holder.
+    pub struct ListTokens {}
+    number: family::FORGE, 15;
+    reply: TokenList;
+    kind: |_| READ;
+    needs: |_| Needs::Admin("list tokens");
+
+    /// Revokes such tokens of a person, and returns them. `NOT_FOUND` if there are none.
+    pub struct RevokeTokens {
+        /// The person.
+        pub holder: String [MAX_HOLDER_NAME_BYTES],
+        /// The start of the id of one token; absent means all of the person's tokens.
+        pub id: Option<String> [64],
+    }
+    number: family::FORGE, 16;
+    reply: TokenList;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("revoke tokens");
 }

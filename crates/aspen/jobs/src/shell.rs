@@ -22,6 +22,52 @@ pub struct ShellJob {
     /// The command gets this on its standard input.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub input: String,
+    /// Archives that the worker unpacks into the job's folder, in this order. Later files replace earlier ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unpack: Vec<Unpack>,
+    /// The folder in which the command starts, below the job's folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub working_dir: Option<String>,
+    /// Archives that the worker makes after the command has succeeded, by name. If there are any, the result of
+    /// the job is [`Packed`], whatever the command writes to `$ASPEN_RESULT`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub pack: BTreeMap<String, Pack>,
+}
+
+/// A tar archive that a job gets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Unpack {
+    /// The hash of its blob.
+    pub blob: String,
+    /// Whether the job runs without it if it cannot be read. The files of a cache keep their times; all others
+    /// are new, so that build tools notice them.
+    #[serde(default)]
+    pub is_cache: bool,
+}
+
+/// A tar archive that a job leaves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pack {
+    /// Files and folders below the job's folder, with the wildcards `*`, `?` and `**`. Links stay links.
+    pub paths: Vec<String>,
+    /// Whether the job succeeds without it. Otherwise the job fails if a path matches nothing.
+    #[serde(default)]
+    pub is_cache: bool,
+}
+
+/// The archives that a job has left, by name. The cluster releases their blobs after a day, unless you pin
+/// them.
+pub type Packed = BTreeMap<String, PackedBlob>;
+
+/// An archive that a job has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackedBlob {
+    /// The hash of its blob.
+    pub blob: String,
+    /// Its size.
+    pub bytes: u64,
 }
 
 impl ShellJob {

@@ -3,10 +3,14 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use aspen_api::kv::{Consistency, ReadChanges, ScanKeys};
+use aspen_api::limits::{MAX_SCAN_LIMIT, MAX_WATCH_WAIT};
+use aspen_api::{ApiError, KeyValueStore, Revision};
 use aspen_auth::{Audience, Capability, Claims, Token};
-use aspen_cluster::{Authorizer, CheckTokens, TrustMesh};
+use aspen_cluster::{Authorizer, CheckTokens, ClusterNode, TrustMesh};
+use aspen_forge_server::{listed_token, listed_tokens};
 use aspen_part::{TokenPolicy, write_private};
 use net_crypto::EntityKeypair;
 use net_types::EntityId;
@@ -70,6 +74,33 @@ impl TokenSettings {
         tracing::info!(path = %path.display(), "root token written");
         Ok(())
     }
+}
+
+/// Tells the node which tokens the store lists, now and after each change. Never returns.
+pub(crate) async fn follow_listed_tokens(node: ClusterNode) {
+    loop {
+        if let Err(error) = read_listed_tokens(&node).await {
+            tracing::debug!(%error, "cannot read the list of tokens");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+/// Reads the list from this node's own copy of the store, and waits until it changes.
+async fn read_listed_tokens(node: &ClusterNode) -> Result<(), ApiError> {
+    let all = ScanKeys {
+        is_keys_only: true,
+        limit: Some(MAX_SCAN_LIMIT),
+        ..ScanKeys::newest(listed_tokens())
+    };
+    let store = node.store();
+    let page = store.scan(ScanKeys { consistency: Consistency::Stale, ..all }).await?;
+    node.set_listed_tokens(page.entries.iter().filter_map(|row| listed_token(&row.key)).collect());
+    let next = ReadChanges::since(listed_tokens(), Revision(page.revision.0 + 1));
+    store
+        .changes(ReadChanges { wait_ms: MAX_WATCH_WAIT.as_millis() as u64, ..next })
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]

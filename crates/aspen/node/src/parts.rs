@@ -158,6 +158,7 @@ impl Parts {
         let own_services = server.services(Origin::Process);
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
         let mut work: JoinSet<()> = part.work.into_iter().collect();
+        work.spawn(crate::auth::follow_listed_tokens(node.clone()));
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
         let moving = keep_address(&folder, &node, known, own)?;

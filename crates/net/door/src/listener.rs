@@ -186,6 +186,11 @@ impl Listener {
         self.socket.tcp.local_addr()
     }
 
+    /// Whether its connections are encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// The names to which an HTTP server on it answers.
     pub fn hosts(&self) -> &Hosts {
         &self.hosts

@@ -6,7 +6,6 @@ mod shown;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_api::status::{ClusterStatus, GetStatus};
 use aspen_client::Client;
 use aspen_hooks::limits::{MAX_HOOK_DATA_BYTES, MAX_HOOK_SCRIPT_BYTES};
 use aspen_hooks::requests::{
@@ -18,6 +17,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use net_commands::input::{parse_duration, read_file};
 use serde_json::json;
 
+use super::forge::addresses;
 use super::held::shown_time;
 use crate::outcome::{Failure, Outcome};
 
@@ -217,14 +217,11 @@ async fn create_url(
     expires: Duration,
 ) -> Result<Outcome, Failure> {
     // The addresses come first, so that a failure leaves no URL behind.
-    let status = client.send(GetStatus { has_names: false }).await?;
-    let members = serde_json::from_str::<ClusterStatus>(&status.json).unwrap_or_default().members;
+    let addresses = addresses(client).await?;
     let ttl_ms = u64::try_from(expires.as_millis()).unwrap_or(u64::MAX);
     let created = client.send(CreateHookUrl { name: name.clone(), ttl_ms }).await?;
     let (path, id, expires_ms) = (created.path.expose(), created.url.id, created.url.expires_ms);
-    let pages = members.iter().filter_map(|member| member.page.as_deref());
-    let urls: Vec<String> =
-        pages.map(|page| format!("{}{path}", page.trim_end_matches('/'))).collect();
+    let urls: Vec<String> = addresses.iter().map(|address| format!("{address}{path}")).collect();
     let json = json!({ "id": id, "url": urls.first(), "urls": urls, "path": path, "expires_ms": expires_ms });
     Ok(Outcome::new(json, urls.first().map_or(path, String::as_str)).with_note(format!(
         "works at the HTTP port of every node until {}; end it earlier with \"aspen-cli hook revoke-url {name} {id}\"",

@@ -29,6 +29,11 @@ impl TokenSource {
         Self { given, root: file.map(|file| file.with_file_name(ROOT_TOKEN_FILE)) }
     }
 
+    /// The token that the user gave.
+    pub(super) fn given(&self) -> Option<&SecretText> {
+        self.given.as_ref()
+    }
+
     /// The token, if there is one. Without one, the cluster says whether it is there at all.
     fn find(&self) -> Result<Option<SecretText>, Failure> {
         if let Some(given) = &self.given {

@@ -98,7 +98,7 @@ fn parse_audience(text: &str) -> Result<Audience, String> {
     }
 }
 
-fn parse_life(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_life(text: &str) -> Result<Duration, String> {
     let life = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     match life {
         _ if life < Duration::from_secs(1) => Err("at least 1s".into()),

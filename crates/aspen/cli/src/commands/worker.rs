@@ -1,6 +1,8 @@
 //! `worker`: a process that runs a command for each job.
 
+mod archive;
 mod attempt;
+mod files;
 pub(crate) mod keeper;
 mod mask;
 mod tree;
@@ -60,7 +62,7 @@ Limits catch mistakes. They are no sandbox: a job can do everything that its use
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("work").required(true).multiple(true).args(["allow_shell", "types"]))]
 pub(crate) struct Start {
-    /// Run the scripts and commands that others send with `job run`.
+    /// Run the scripts and commands that others send with `job run`, and the jobs of pipelines.
     #[arg(long)]
     allow_shell: bool,
     /// Run only the commands of this pool; can be repeated.
@@ -96,6 +98,9 @@ pub(crate) struct Start {
     /// Output of one attempt.
     #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "100MiB", value_parser = parse_bytes)]
     max_output: u64,
+    /// Its artifacts together, and also its cache.
+    #[arg(long, help_heading = LIMITS, value_name = "SIZE", default_value = "2GiB", value_parser = parse_bytes)]
+    max_archive: u64,
     /// The command for --type.
     #[arg(last = true, value_name = "COMMAND", requires = "types")]
     command: Vec<String>,

@@ -12,14 +12,14 @@
 //! caller repeats has the same id in the log whichever members it goes through, also while these join or
 //! leave.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 
 use aspen_api::service::Origin;
 use aspen_api::{
     Action, ApiError, ClientId, ErrorCode, KeySet, Needs, RequestFrame, RequestId, Right,
 };
-use aspen_auth::{Rejection, TokenId, Verified, Verifier};
+use aspen_auth::{Rejection, Token, TokenId, Verified, Verifier};
 use bytes::Bytes;
 use net_types::{EntityId, NodeId, lock};
 use openraft::Raft;
@@ -37,6 +37,8 @@ pub struct AuthContext<'n> {
     pub(super) clock: &'n dyn Clock,
     /// The node's own identity.
     pub(super) own: EntityId,
+    /// The tokens that the store lists.
+    pub(super) listed: &'n Mutex<HashSet<TokenId>>,
     /// Where it comes from.
     pub origin: Origin,
     /// The token that it shows.
@@ -63,7 +65,7 @@ pub trait Authorizer: Send + Sync + 'static {
 
     /// Checks a token for a service with rights of its own, also if the node needs none for its requests.
     fn verify(&self, call: &AuthContext<'_>, record: &Bytes) -> Result<Verified, Rejection> {
-        let roots = call.members_and_self();
+        let roots = call.issuers(record);
         Verifier { roots: &roots, caller: call.caller(), now: call.now() }.verify(record.clone())
     }
 
@@ -136,7 +138,7 @@ impl CheckTokens {
     ) -> Result<Verified, Rejection> {
         let now = call.now();
         let roots = match self.roots.is_empty() {
-            true => call.members_and_self(),
+            true => call.issuers(record),
             false => self.roots.clone(),
         };
         let key = (TokenId::of(record), caller);
@@ -224,10 +226,17 @@ impl AuthContext<'_> {
         self.with_members(|all| all.nodes().any(|(_, member)| member.0.entity_id == entity))
     }
 
-    fn members_and_self(&self) -> Vec<EntityId> {
-        self.with_members(|all| {
+    /// Who may have issued a token: the members, this node, and the token's own issuer if the store lists the
+    /// token.
+    fn issuers(&self, record: &Bytes) -> Vec<EntityId> {
+        let is_listed = lock(self.listed).contains(&TokenId::of(record));
+        let mut issuers: Vec<_> = self.with_members(|all| {
             all.nodes().map(|(_, member)| member.0.entity_id).chain([self.own]).collect()
-        })
+        });
+        if is_listed && let Ok(token) = Token::decode(record.clone()) {
+            issuers.push(token.claims().issuer);
+        }
+        issuers
     }
 
     /// Refuses what would let a caller in for good if `lacks_new_secret` says that it has only a mesh secret

@@ -1,6 +1,7 @@
 //! What a node needs to start.
 
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::{Level, MemberId};
@@ -10,6 +11,7 @@ use super::auth::{Authorizer, TrustMesh};
 use crate::clock::{Clock, SystemClock};
 use crate::limits::COMPARE_INTERVAL;
 use crate::runtime::Blocking;
+use aspen_auth::TokenId;
 use aspen_kv::HistoryPolicy;
 use net_disk::{Disk, DiskFile};
 use net_log::{LogOptions, WriterDrive};
@@ -139,6 +141,9 @@ pub struct ClusterConfig {
     /// Whether a caller may have no mesh secret but one that is about to end. It is then not to learn the new
     /// one, and not to administer the cluster.
     pub lacks_new_secret: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+    /// Tokens that the store lists. Where members are the trusted issuers, these tokens also hold after their
+    /// issuer has left. The program that runs the node keeps the set current.
+    pub listed_tokens: Arc<Mutex<HashSet<TokenId>>>,
     /// The version that it tells.
     pub version: String,
     /// The highest feature level that it understands.
@@ -188,6 +193,7 @@ impl ClusterConfig {
             addr,
             mesh_secrets: None,
             lacks_new_secret: Arc::new(|_| false),
+            listed_tokens: Arc::default(),
             version: env!("CARGO_PKG_VERSION").into(),
             top_level: Level::TOP,
             disk,

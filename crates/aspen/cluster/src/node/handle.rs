@@ -62,12 +62,24 @@ impl ClusterNode {
     pub async fn verify_token(&self, origin: Origin, token: Bytes) -> Result<Verified, ApiError> {
         let Consensus { config, raft, .. } = &*self.0.consensus;
         let (clock, own) = (&*config.clock, config.addr.entity_id);
-        let call = AuthContext { raft, clock, own, origin, token: Some(&token) };
+        let call = AuthContext {
+            raft,
+            clock,
+            own,
+            listed: &config.listed_tokens,
+            origin,
+            token: Some(&token),
+        };
         let verified = config.authorizer.verify(&call, &token);
         let verified =
             verified.map_err(|error| ApiError::new(ErrorCode::Unauthorized, error.to_string()))?;
         ensure_none_revoked(self.0.replica.reader.clone(), verified.chain.clone(), false).await?;
         Ok(verified)
+    }
+
+    /// Replaces [`ClusterConfig::listed_tokens`](crate::ClusterConfig::listed_tokens).
+    pub fn set_listed_tokens(&self, tokens: std::collections::HashSet<aspen_auth::TokenId>) {
+        *lock(&self.0.consensus.config.listed_tokens) = tokens;
     }
 
     /// Answers one message of the service `raft`. `from` is the identity that the transport has
@@ -301,7 +313,7 @@ impl Guard for ClusterNode {
         let Consensus { config, raft, .. } = &*self.0.consensus;
         let (clock, own) = (&*config.clock, config.addr.entity_id);
         let token = frame.token.as_ref();
-        let call = AuthContext { raft, clock, own, origin, token };
+        let call = AuthContext { raft, clock, own, listed: &config.listed_tokens, origin, token };
         call.ensure_may_stay(&*config.lacks_new_secret, needs)?;
         let Permit { reach, tokens } = config.authorizer.authorize(&call, needs)?;
         let is_service = call.is_service(frame)?;

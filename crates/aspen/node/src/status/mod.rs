@@ -22,7 +22,7 @@ use aspen_door::{Access, Credentials, Refusal, Web, WebServices};
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderName, header};
-use axum::response::{Html, IntoResponse};
+use axum::response::{Html, IntoResponse, Redirect};
 use axum::routing::get;
 
 use crate::identity::random;
@@ -67,6 +67,8 @@ impl Service for StatusService {
 /// `/` and `/status.json`, for these callers.
 pub(crate) fn web(viewers: WebServices) -> Web {
     let routes = Router::new().route("/", get(html)).route("/status.json", get(json));
+    // The router gives a page no request for its own path with a slash at the end.
+    let routes = routes.route("/repos/", get(async || Redirect::permanent("/repos")));
     Web::new("/", routes.with_state(Arc::new(viewers))).open_to(Access::Machine)
 }
 

@@ -59,7 +59,7 @@ pub(super) fn render(status: &ClusterStatus, nonce: &str) -> String {
          <noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n\
          <title>{summary}</title>\n<link rel=\"icon\" href=\"data:,\">\n\
          <style nonce=\"{nonce}\">\n{STYLE}</style>\n</head>\n<body>\n\
-         <header id=\"health\" data-live>\n<p class=\"soft\">Aspen{cluster}</p>\n\
+         <header id=\"health\" data-live>\n<p class=\"soft\">Aspen{cluster} · <a href=\"repos\">Repositories</a></p>\n\
          <h1 class=\"{health}\">{summary}</h1>\n{reasons}</header>\n\
          <p id=\"lost\" class=\"alarm\" role=\"status\" hidden></p>\n<main>\n\
          <dl id=\"numbers\" data-live>\n{numbers}</dl>\n{sections}\

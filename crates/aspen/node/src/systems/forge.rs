@@ -11,5 +11,6 @@ pub(super) fn part(site: &Site<NodeStore>, (): Settings) -> Result<WebPart, Inva
     let forge = Forge::new(site);
     let mut all = WebPart::default();
     all.join(forge.part());
-    Ok(all)
+    all.join(aspen_ci_server::part(&forge).into());
+    Ok(all.page(aspen_forge_web::page(forge)))
 }

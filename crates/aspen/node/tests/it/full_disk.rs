@@ -10,6 +10,9 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::TIMING;
+use crate::forge::APP;
+use crate::forge_cluster::noise;
+use crate::git::{Work, token, url};
 use crate::http::ask;
 use crate::process::{Node, client, until};
 use crate::three::formed;
@@ -78,4 +81,33 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
     until("a write", || (cli.run(&["kv", "set", "after", "1"]).code == 0).then_some(()));
     let kept = cli.json(&["kv", "count", "odd/"]).json();
     assert_eq!(kept["count"], count / 2, "{kept}");
+}
+
+#[test]
+#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
+    let folder = TempDir::new().unwrap();
+    let disk = SmallDisk::mount(folder.path().join("1"));
+    let node = restart(&disk.0);
+    let cli = Cli::of(&node);
+    cli.json(&["repo", "create", APP]).json();
+    let url = url(&node, APP, &token(&node, "alice", &["repo-write:"]));
+    let (work, mut stored) = (Work::init(&folder, "work", &url), String::new());
+    for round in 0.. {
+        let commit = work.commit("noise", noise(round, 3 << 20));
+        let pushed = work.run(&["push", "origin", "main"]);
+        if pushed.code != 0 {
+            assert!(pushed.stderr.contains("almost full"), "{}", pushed.stderr);
+            break;
+        }
+        stored = commit;
+    }
+    cli.json(&["kv", "set", "still", "writable"]).json();
+
+    disk.fill();
+    work.refused(&["push", "origin", "main"]);
+    assert_eq!(Work::clone(&folder, "full", &[&url]).git(&["rev-parse", "HEAD"]), stored);
+    std::fs::remove_file(disk.0.join("of another program")).unwrap();
+    std::fs::remove_dir_all(disk.0.join("forge")).unwrap();
+    assert_eq!(Work::clone(&folder, "cold", &[&url]).git(&["rev-parse", "HEAD"]), stored);
 }

@@ -122,7 +122,7 @@ fn a_node_stops_although_a_request_does_not_end() {
 }
 
 /// A certificate for 127.0.0.1 and its key.
-fn certificate(folder: &Path) -> (PathBuf, PathBuf) {
+pub(crate) fn certificate(folder: &Path) -> (PathBuf, PathBuf) {
     let names = vec!["127.0.0.1".to_owned()];
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).unwrap();
     let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));

@@ -152,6 +152,7 @@ impl CommandOptions {
             env: self.env.into_iter().collect(),
             secrets: self.secrets,
             input,
+            ..ShellJob::default()
         };
         Ok(NewJob { file, ..NewJob::new(self.pool.unwrap_or_else(JobType::shell), job.to_data()) })
     }

@@ -16,7 +16,7 @@ use crate::values::{json_value, millis, shown_value};
 const SHOWN: (usize, usize) = (60, 2_000);
 
 /// A time from now on or before now, such as `in 5 min`.
-pub(super) fn relative(time_ms: u64) -> String {
+pub(crate) fn relative(time_ms: u64) -> String {
     let now_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
     match time_ms.checked_sub(now_ms).filter(|ahead_ms| *ahead_ms >= 500) {
         Some(ahead_ms) => format!("in {}", age(ahead_ms.div_ceil(1_000))),
@@ -40,7 +40,7 @@ pub(super) fn joined<T: ToString>(all: &[T]) -> Option<String> {
 }
 
 /// Names and values, one below the other. Facts without a value are left out.
-pub(super) fn facts(all: impl IntoIterator<Item = (&'static str, Option<String>)>) -> String {
+pub(crate) fn facts(all: impl IntoIterator<Item = (&'static str, Option<String>)>) -> String {
     let lines = all.into_iter().filter_map(|(name, value)| Some(format!("{name:<12}{}", value?)));
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::Start;
+use super::files::Files;
 use super::keeper::{self, Launch, Report};
 use super::mask::Mask;
 use super::tree;
@@ -55,11 +56,7 @@ impl Runner<'_> {
     pub(super) async fn run(&self, task: Task) {
         let (id, begun) = (&task.job().id, Instant::now());
         self.start.note(&format!("{id} started (attempt {})", task.job().attempts));
-        let outcome = match self.prepare(&task).await {
-            Ok(prepared) => self.keep(&task, prepared).await,
-            Err(outcome) => Ok(outcome),
-        };
-        let outcome = match outcome {
+        let outcome = match self.attempt(&task).await {
             // A service manager signals all processes at once. That is no fault of the job.
             Ok(Outcome::Failed { error, .. })
                 if self.is_closing.get() && keeper::is_termination(&error) =>
@@ -87,7 +84,31 @@ impl Runner<'_> {
         }
     }
 
-    async fn prepare(&self, task: &Task) -> Result<Prepared, Outcome> {
+    /// Fetches the job's files, runs its command, and stores what it leaves.
+    async fn attempt(&self, task: &Task) -> io::Result<Outcome> {
+        let mut files = Files::default();
+        let prepared = tokio::select! {
+            prepared = self.prepare(task, &mut files) => prepared,
+            _ = task.interrupted() => Err(Outcome::Released {}),
+        };
+        let result = match prepared {
+            Ok(prepared) => match self.keep(task, prepared).await? {
+                Outcome::Completed { result } => result,
+                outcome => return Ok(outcome),
+            },
+            Err(outcome) => return Ok(outcome),
+        };
+        tokio::select! {
+            biased;
+            stored = files.store(self.client, task) => Ok(match stored {
+                Ok(packed) => Outcome::Completed { result: packed.map_or(result, Bytes::from) },
+                Err(error) => failed(error),
+            }),
+            _ = task.interrupted() => Ok(Outcome::Released {}),
+        }
+    }
+
+    async fn prepare(&self, task: &Task, files: &mut Files) -> Result<Prepared, Outcome> {
         let (job, start) = (task.job(), self.start);
         let (shell, script, input) = match runs_commands(job.id.job_type.as_str()) {
             true => {
@@ -107,6 +128,8 @@ impl Runner<'_> {
             ),
         };
         let secrets = self.secrets(&shell.secrets).await.map_err(failed)?;
+        let inputs = files.fetch(self.client, task, &shell).await.map_err(failed)?;
+        let outputs = files.expect(&shell, start.max_archive).map_err(failed)?;
         let inherited = INHERITED
             .iter()
             .filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
@@ -121,6 +144,9 @@ impl Runner<'_> {
             script_bytes: script.len() as u64,
             input_bytes: input.len() as u64,
             has_own_folder: runs_commands(job.id.job_type.as_str()),
+            inputs,
+            working_dir: shell.working_dir,
+            outputs,
             user: start.user.as_ref().map(|user| user.ids),
             max_memory: start.max_memory,
             max_processes: start.max_processes,

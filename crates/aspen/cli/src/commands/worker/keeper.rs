@@ -23,6 +23,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
 use serde::{Deserialize, Serialize};
 
+use super::archive::{Input, Output, working_dir};
 use super::tree::Tree;
 use crate::commands::guarded::{Signals, ended_with};
 use crate::outcome::Outcome;
@@ -44,6 +45,12 @@ pub(super) struct Launch {
     pub(super) input_bytes: u64,
     /// Whether the job starts in an empty folder, and not in the worker's.
     pub(super) has_own_folder: bool,
+    /// What that folder has at the start.
+    pub(super) inputs: Vec<Input>,
+    /// Where in that folder the command starts.
+    pub(super) working_dir: Option<String>,
+    /// What is kept of that folder if the job succeeds.
+    pub(super) outputs: Vec<Output>,
     /// The ids of its user and its group.
     pub(super) user: Option<(u32, u32)>,
     pub(super) max_memory: u64,
@@ -140,6 +147,11 @@ fn keep() -> io::Result<Report> {
     if let Some(error) = launch.watch(first) {
         return Ok(Report { error: Some(error), result: String::new() });
     }
+    let work = folder.path().join("work");
+    if let Err(error) = launch.outputs.iter().try_for_each(|output| output.pack(&work, launch.user))
+    {
+        return Ok(Report { error: Some(error.to_string()), result: String::new() });
+    }
     let result = launch.result(&folder.path().join("result"));
     let error = result
         .is_none()
@@ -204,14 +216,18 @@ impl Launch {
         command.stdin(input).stderr(io::stdout()).process_group(0);
         let work = folder.join("work");
         std::fs::create_dir(&work)?;
-        if self.has_own_folder {
-            command.current_dir(&work);
-        }
         if let Some((user, group)) = self.user {
             [&work, folder].iter().try_for_each(|path| chown(path, Some(user), Some(group)))?;
             // Scripts open /dev/stdout and /dev/stderr again.
             fchown(io::stdout(), Some(user), Some(group))?;
             command.uid(user).gid(group);
+        }
+        self.inputs.iter().try_for_each(|input| input.unpack(&work, self.user))?;
+        if self.has_own_folder {
+            command.current_dir(match &self.working_dir {
+                Some(below) => working_dir(&work, below)?,
+                None => work,
+            });
         }
         Ok(command)
     }

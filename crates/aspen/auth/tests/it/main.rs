@@ -1,0 +1,50 @@
+//! Roles in repositories, and the names of holders.
+#![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
+
+use aspen_auth::{Audience, Capability, Claims, Fact, Token, Verifier};
+use net_crypto::EntityKeypair;
+
+#[test]
+fn a_role_covers_lower_roles_in_one_repository_or_in_a_team() {
+    let capability = |text: &str| text.parse::<Capability>().unwrap();
+    let contains = |outer: &str, inner: &str| capability(outer).contains(&capability(inner));
+    assert_eq!(capability("repo-write:Team/App").to_string(), "repo-write:team/app");
+    assert!(contains("admin", "repo-admin:") && contains("repo-admin:", "repo-read:team/"));
+    assert!(contains("repo-write:team/", "repo-write:team/app"));
+    for (outer, inner) in [
+        ("repo-read:", "repo-write:team/app"),
+        ("repo-write:", "repo-admin:team/app"),
+        ("repo-admin:team/app", "repo-read:team/app2"),
+        ("repo-admin:team/app", "repo-read:team/"),
+        ("repo-admin:team", "repo-read:team/app"),
+        ("repo-admin:", "shell"),
+        ("repo-admin:", "read:"),
+        ("full:", "repo-read:"),
+    ] {
+        assert!(!contains(outer, inner), "{outer} {inner}");
+    }
+}
+
+#[test]
+fn a_holder_cannot_delegate_the_name_of_another_person() {
+    let (root, alice) = (EntityKeypair::from_seed([1; 32]), EntityKeypair::from_seed([2; 32]));
+    let claims =
+        |audience| Claims::root(root.entity_id(), audience, vec![Capability::Delegate {}], 0, 100);
+    let own = || claims(Audience::Key { key: alice.entity_id() });
+    let holder = |parent: Claims, child: Claims| {
+        let token = Token::sign(&root, parent).unwrap().delegate(&alice, child).unwrap();
+        let verifier = Verifier { roots: &[root.entity_id()], caller: None, now: 1 };
+        verifier.verify(token.record().clone()).unwrap().holder
+    };
+    let (named, bearer) = (|| own().named("alice").unwrap(), || claims(Audience::Bearer {}));
+    assert_eq!(holder(named(), bearer().named("bob").unwrap()), "alice/bob");
+    assert_eq!(holder(named(), bearer()), "alice");
+    let unnamed = Token::sign(&root, own()).unwrap().id().to_string();
+    assert_eq!(
+        holder(own(), bearer().named("bob").unwrap()),
+        format!("token-{}/bob", &unnamed[..8])
+    );
+    let facts = vec![Fact { name: "name".to_owned(), value: "\u{1b}[2K\rbob".into() }];
+    assert_eq!(holder(named(), Claims { facts, ..bearer() }), "alice");
+    assert!(bearer().named("a/b").is_err() && bearer().named("").is_err());
+}

@@ -1,0 +1,138 @@
+//! The blobs of runs: the files of the commit, logs, artifacts and caches.
+
+use std::io::{self, Read};
+use std::pin::pin;
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::Lifetime;
+use aspen_api::{ApiError, ErrorCode, KeyValueStore};
+use aspen_ci::{Archive, RunSummary};
+use aspen_forge::RepoId;
+use aspen_forge_server::Answer;
+use aspen_jobs::shell::PackedBlob;
+use bytes::{Buf, Bytes};
+use futures_util::TryStreamExt;
+use net_blobs::limits::MAX_PIECE_BYTES;
+use net_blobs::{BlobError, KeepOptions, Part};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::limits::{
+    ARCHIVE_ATTEMPT_TIME, MAX_CHECKOUT_BYTES, MAX_PIPELINE_CACHES, PIPELINE_CACHE_TIME,
+};
+use crate::rows::{self, BLOB_NAME, CACHES};
+use crate::{Pipelines, not_found, unavailable};
+
+fn blob_error(error: BlobError) -> ApiError {
+    match error {
+        BlobError::NotFound(_) => not_found("no member that answers has the blob"),
+        error => unavailable(error.to_string()),
+    }
+}
+
+/// Hands pieces to the thread that cuts a blob. An empty piece is the end; a closed channel is an error.
+struct Pipe {
+    pieces: mpsc::Receiver<Bytes>,
+    piece: Bytes,
+    has_ended: bool,
+}
+
+impl Read for Pipe {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.piece.is_empty() && !self.has_ended {
+            self.piece = self.pieces.blocking_recv().ok_or(io::ErrorKind::UnexpectedEof)?;
+            self.has_ended = self.piece.is_empty();
+        }
+        (&mut self.piece).reader().read(buffer)
+    }
+}
+
+impl Pipelines {
+    pub(crate) async fn store(&self, input: impl Read + Send + 'static) -> Answer<Archive> {
+        let stored =
+            self.site.blobs.put(input, &KeepOptions::named(BLOB_NAME)).await.map_err(blob_error)?;
+        Ok(Archive { blob: stored.hash, bytes: stored.data.bytes })
+    }
+
+    /// Stores the files of a run's commit as a tar archive.
+    pub(crate) async fn store_source(&self, run: &RunSummary) -> Answer<Archive> {
+        let git = self.forge.open(&run.repo).await?.git;
+        let _turn = self.archiving.acquire().await;
+        let (sender, pieces) = mpsc::channel(4);
+        let commit = run.commit.to_string();
+        let send = async move {
+            let archive = git.call(["-c", "tar.umask=0022", "archive", "--format=tar", &commit]);
+            let (mut output, mut bytes) = (pin!(archive.stream().await?), 0);
+            let failed = |error| unavailable(format!("git archive failed: {error}"));
+            while let Some(piece) = output.try_next().await.map_err(failed)? {
+                bytes += piece.len() as u64;
+                if bytes > MAX_CHECKOUT_BYTES {
+                    return Err(ApiError::new(ErrorCode::TooLarge, "they have more than 4 GiB"));
+                }
+                // If the reader is gone, its error says why.
+                let _ = sender.send(piece).await;
+            }
+            let _ = sender.send(Bytes::new()).await;
+            Ok(())
+        };
+        let store = self.store(Pipe { pieces, piece: Bytes::new(), has_ended: false });
+        let both = timeout(ARCHIVE_ATTEMPT_TIME, async { tokio::try_join!(biased; send, store) });
+        let late = |_| ApiError::new(ErrorCode::TooLarge, "that takes more than ten minutes");
+        Ok(both.await.map_err(late)??.1)
+    }
+
+    /// Keeps an archive that a worker has stored.
+    pub(crate) async fn adopt(&self, packed: &PackedBlob) -> Answer<Archive> {
+        let blob = packed.blob.parse().map_err(|_| not_found("the worker named no blob"))?;
+        self.site.blobs.keep(blob, &KeepOptions::named(BLOB_NAME)).await.map_err(blob_error)?;
+        Ok(Archive { blob, bytes: packed.bytes })
+    }
+
+    /// Up to `limit` bytes of a blob from an offset.
+    pub(crate) async fn read_blob(
+        &self,
+        archive: Archive,
+        from: u64,
+        limit: usize,
+    ) -> Answer<Bytes> {
+        let Archive { blob, bytes } = archive;
+        let range = from.min(bytes)..from.saturating_add(limit as u64).min(bytes);
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        // Only the size says whether the root is a node of a tree, and only for a blob that is larger than a
+        // piece.
+        if bytes > MAX_PIECE_BYTES as u64 {
+            let pieces =
+                self.site.blobs.read_range(Part { hash: blob, bytes, is_node: true }, range);
+            return Ok(pieces.try_collect::<Vec<_>>().await.map_err(blob_error)?.concat().into());
+        }
+        let all = self.site.blobs.get_bytes(blob, bytes).await.map_err(blob_error)?;
+        let part = all.get(range.start as usize..range.end as usize);
+        part.map(Bytes::copy_from_slice)
+            .ok_or_else(|| not_found("the blob is shorter than its worker said"))
+    }
+
+    pub(crate) async fn cache(&self, repo: RepoId, key: &str) -> Answer<Option<Archive>> {
+        let item = self.site.store.get(rows::cache(repo, key)).await?.item;
+        Ok(item.and_then(|item| Archive::from_newer(item.value).ok()))
+    }
+
+    /// Replaces a cache, or adds one if the repository has room for it.
+    pub(crate) async fn set_cache(
+        &self,
+        repo: RepoId,
+        key: &str,
+        packed: &PackedBlob,
+    ) -> Answer<()> {
+        let (key, known) = (rows::cache(repo, key), self.keys(rows::of_repo(CACHES, repo)).await?);
+        if known.len() < MAX_PIPELINE_CACHES || known.contains(&key) {
+            let lifetime = Lifetime::Ttl { ttl_ms: PIPELINE_CACHE_TIME.as_millis() as u64 };
+            self.site
+                .store
+                .set_with_lifetime(key, self.adopt(packed).await?.to_bytes(), lifetime)
+                .await?;
+        }
+        Ok(())
+    }
+}

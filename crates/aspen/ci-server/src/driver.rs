@@ -1,0 +1,148 @@
+//! Drives one run to its end. Each step reads the run, does what is due, and writes the run or waits for a
+//! change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::{ErrorCode, KeyValueStore};
+use aspen_ci::limits::MAX_RUN_NOTE_BYTES;
+use aspen_ci::{JobSpec, JobState, Pipeline, RunStatus, Stop, cut};
+use aspen_forge_server::Answer;
+use aspen_jobs::requests::RemoveJob;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use crate::Pipelines;
+use crate::leader::Backoff;
+use crate::limits::MAX_PIPELINE_ATTEMPTS;
+use crate::rows::{ACTIVE, Log, RunId, RunRows};
+
+/// A run in the hands of the leader.
+pub(crate) struct Driver {
+    pub(crate) node: Arc<Pipelines>,
+    pub(crate) pipeline: Pipeline,
+    /// Whether this node reads the file as the creator of the run did. Another version may not.
+    is_understood: bool,
+    /// Whether so many steps have failed that a blob is not worth another attempt.
+    pub(crate) is_last_attempt: bool,
+}
+
+fn failure(note: String) -> Stop {
+    Stop { status: RunStatus::Failed, note: cut(note, MAX_RUN_NOTE_BYTES) }
+}
+
+impl Pipelines {
+    pub(crate) async fn drive(self: Arc<Self>, id: RunId) {
+        let mut backoff = Backoff::default();
+        let mut driver = loop {
+            match backoff.check(self.driver(id).await).await {
+                Some(Some(driver)) => break driver,
+                Some(None) => return,
+                None => {}
+            }
+        };
+        while backoff.check(driver.step(id).await).await != Some(true) {
+            driver.is_last_attempt = backoff.failures >= MAX_PIPELINE_ATTEMPTS;
+        }
+    }
+
+    /// `None` if the run has ended.
+    async fn driver(self: &Arc<Self>, id: RunId) -> Answer<Option<Driver>> {
+        let Some(file) = self.site.store.get(id.key(ACTIVE)).await?.item else { return Ok(None) };
+        let Some(RunRows { run, .. }) = self.load(id).await? else {
+            return self.site.store.delete(id.key(ACTIVE)).await.map(|_| None);
+        };
+        let parsed =
+            Pipeline::parse(&file.value).ok().filter(|parsed| parsed.jobs.len() == run.jobs.len());
+        let is_understood = parsed.is_some();
+        let blank =
+            || Pipeline { jobs: vec![JobSpec::default(); run.jobs.len()], ..Pipeline::default() };
+        let pipeline = parsed.unwrap_or_else(blank);
+        Ok(Some(Driver { node: self.clone(), pipeline, is_understood, is_last_attempt: false }))
+    }
+}
+
+impl Driver {
+    /// Returns whether the run has ended.
+    async fn step(&self, id: RunId) -> Answer<bool> {
+        let known = self.node.load(id).await?.filter(|rows| !rows.run.summary.status.is_final());
+        let Some(known) = known else { return Ok(true) };
+        let (mut rows, now_ms) = (known.clone(), || self.node.site.member.wall_ms());
+        let (deadline_ms, late) = self.pipeline.deadline(&known.run.summary);
+        let stop = &mut rows.internals.stop;
+        if stop.is_none() && !self.is_understood {
+            *stop = Some(failure(
+                "the new leader has another version, and cannot read the pipeline".to_owned(),
+            ));
+        } else if stop.is_none() && now_ms() >= deadline_ms {
+            *stop = Some(late);
+        }
+        if rows.internals.stop.is_none() && rows.internals.source.is_none() {
+            tokio::select! {
+                prepared = self.prepare(&mut rows) => prepared?,
+                changed = self.node.until_changed(&known) => return changed.map(|()| false),
+            }
+        }
+        // Trouble with one job does not hold up the others.
+        let mut followed = Ok(());
+        for index in 0..rows.run.jobs.len() {
+            if matches!(rows.run.jobs[index].state, JobState::Queued | JobState::Running) {
+                followed = followed.and(self.follow(&mut rows, index).await);
+            }
+        }
+        self.pipeline.advance(&mut rows.run, rows.internals.stop.as_ref(), now_ms());
+        if rows == known {
+            followed?;
+            let left = Duration::from_millis(deadline_ms.saturating_sub(now_ms()));
+            return self.wait(&rows, left).await.map(|()| false);
+        }
+        let has_ended =
+            self.node.save(&mut rows, None).await? && rows.run.summary.status.is_final();
+        if has_ended {
+            self.remove_jobs(&rows).await;
+        }
+        followed.map(|()| has_ended)
+    }
+
+    /// Stores the files of the commit, or stops the run.
+    async fn prepare(&self, rows: &mut RunRows) -> Answer<()> {
+        match self.node.store_source(&rows.run.summary).await {
+            Ok(source) => rows.internals.source = Some(source),
+            Err(error) if self.is_last_attempt || error.code == ErrorCode::TooLarge => {
+                rows.internals.stop = Some(failure(format!(
+                    "cannot store the files of the commit: {}",
+                    error.message
+                )));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Waits until a job or the run has changed, or the run's time is over.
+    async fn wait(&self, rows: &RunRows, left: Duration) -> Answer<()> {
+        let jobs = rows
+            .run
+            .jobs
+            .iter()
+            .zip(&rows.internals.tasks)
+            .filter(|(job, _)| !job.state.is_final());
+        let mut changes: FuturesUnordered<_> = jobs
+            .filter_map(|(job, task)| Some(self.until_job_differs(task.id.as_ref()?, job)))
+            .collect();
+        tokio::select! {
+            Some(changed) = changes.next() => changed,
+            changed = self.node.until_changed(rows) => changed,
+            () = tokio::time::sleep(left), if rows.internals.stop.is_none() => Ok(()),
+        }
+    }
+
+    /// The run has all that its jobs had. Without this, `job retry --status failed` would run old pipelines.
+    async fn remove_jobs(&self, rows: &RunRows) {
+        let tasks = rows.internals.tasks.iter().filter(|task| !matches!(task.log, Log::InJob {}));
+        for id in tasks.filter_map(|task| task.id.clone()) {
+            // After an error the job service removes the job in its own time.
+            let _ = self.node.site.others.ask(&RemoveJob { id }).await;
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Limits of pipelines in a node.
+
+use core::time::Duration;
+
+/// Unfinished runs of a cluster. The leader has the file of each in memory, and waits for each submitted job.
+pub const MAX_ACTIVE_RUNS: usize = 500;
+/// Unfinished runs of a repository, so that it leaves room for the others. Further runs fail at once.
+pub const MAX_ACTIVE_RUNS_OF_REPO: usize = 32;
+/// Runs of a repository that are kept, with their logs and artifacts. A filtered list reads them all.
+pub const MAX_KEPT_RUNS: u64 = 500;
+/// Caches of a repository; each is a blob as large as a worker allows.
+pub const MAX_PIPELINE_CACHES: usize = 16;
+/// Time after which a cache is removed, unless a job writes it again.
+pub const PIPELINE_CACHE_TIME: Duration = Duration::from_secs(14 * 86_400);
+/// Bytes of the files of a commit. Workers have them on their disk twice while they unpack.
+pub const MAX_CHECKOUT_BYTES: u64 = 4 << 30;
+/// Bytes of the names of changed files that are compared with the triggers. A larger change always starts a
+/// run.
+pub const MAX_CHANGED_PATH_BYTES: usize = 128 << 10;
+/// Events that the leader handles at once; each runs one git process at a time.
+pub const MAX_HANDLED_EVENTS: usize = 8;
+/// Time for one attempt to handle an event. Other repositories get its turn afterwards.
+pub const EVENT_ATTEMPT_TIME: Duration = Duration::from_secs(30);
+/// Runs whose files are stored at once; each takes one of the node's turns for fetches.
+pub const MAX_ARCHIVING_RUNS: usize = 4;
+/// Time for one attempt to store the files of a commit.
+pub const ARCHIVE_ATTEMPT_TIME: Duration = Duration::from_secs(600);
+/// Attempts to read a commit or to store a blob, about five minutes with their pauses. The run fails
+/// afterwards.
+pub const MAX_PIPELINE_ATTEMPTS: u32 = 16;
+/// Attempts of a transaction that others overtake.
+pub const MAX_RUN_TRANSACTIONS: usize = 50;
+/// Requests that a repository remembers, so that a repeated request starts no second run; 30 bytes each.
+pub const REMEMBERED_RUN_REQUESTS: usize = 32;

@@ -1,0 +1,172 @@
+//! The service: which request means what, and which role it needs.
+
+use std::sync::Arc;
+
+use aspen_api::service::{Caller, Family, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, family};
+use aspen_ci::requests::{
+    CancelRun, GetRun, ListRuns, ReadArtifact, ReadRunLog, RepeatRun, StartRun,
+};
+use aspen_ci::{Run, RunStatus, Stop, Trigger};
+use aspen_forge::{Holder, Oid, RefName, RepoName, Role};
+use aspen_forge_server::{Answer, Git, OpenRepo, PIPELINE_FILE, Person};
+
+use crate::commit::Definition;
+use crate::create::{NewRun, Once};
+use crate::{Pipelines, not_found, overtaken};
+
+/// The name of a caller without a token, on a node that needs none.
+const NAMELESS: &str = "administrator";
+
+fn name_of(person: &Person) -> Holder {
+    person.holder().cloned().unwrap_or_else(|_| NAMELESS.parse().expect("a valid name"))
+}
+
+/// The full name and the commit of a branch, or else of a tag.
+async fn resolve(git: &Git, repo: &RepoName, name: &str) -> Answer<(RefName, Oid)> {
+    let names = [
+        format!("refs/heads/{name}"),
+        format!("refs/tags/{name}"),
+        format!("refs/{name}"),
+        name.to_owned(),
+    ];
+    // A patch has runs of its own, which get no secrets.
+    let names = names
+        .iter()
+        .filter(|name| name.starts_with("refs/heads/") || name.starts_with("refs/tags/"));
+    for name in names.filter_map(|name| name.parse::<RefName>().ok()) {
+        // Unlike a revision, this never means a branch with the name `refs/tags/v1`.
+        let found = git.call(["show-ref", "--verify", "--hash", name.as_str()]).run().await?;
+        let Ok(object) = found.oid() else { continue };
+        if let Some(Some((commit, _))) = git.objects(&[format!("{object}^{{commit}}")]).await?.pop()
+        {
+            return Ok((name, commit));
+        }
+    }
+    Err(not_found(format!("{repo} has no branch or tag {name:?}")))
+}
+
+impl Pipelines {
+    /// The name of a caller who may start runs.
+    async fn admit_to_run(&self, caller: &Caller, repo: &RepoName) -> Answer<Holder> {
+        let person = self.forge.admit(caller, Role::Write, repo).await?;
+        let name = name_of(&person);
+        if !person.may_run_commands() {
+            let text = format!(
+                "a run executes commands, and the token of {name} lacks the capability shell"
+            );
+            return Err(ApiError::new(ErrorCode::Forbidden, text));
+        }
+        self.site.member.ensure_room()?;
+        Ok(name)
+    }
+
+    async fn start(self: Arc<Self>, caller: Caller, start: StartRun) -> Answer<Run> {
+        let actor = self.admit_to_run(&caller, &start.repo).await?;
+        let OpenRepo { repo, git } = self.forge.open(&start.repo).await?;
+        let name =
+            start.ref_name.unwrap_or_else(|| repo.settings.default_branch.to_ref().to_string());
+        let (ref_name, commit) = resolve(&git, &repo.name, &name).await?;
+        let (is_trusted, trigger) = (self.trusts(&repo, &ref_name).await?, Trigger::Manual);
+        let new = NewRun {
+            repo,
+            trigger,
+            actor,
+            ref_name,
+            commit,
+            patch: None,
+            may_run_commands: true,
+            is_trusted,
+        };
+        self.create_for(&caller, &git, &new).await
+    }
+
+    async fn repeat(self: Arc<Self>, caller: Caller, repeat: RepeatRun) -> Answer<Run> {
+        let actor = self.admit_to_run(&caller, &repeat.repo).await?;
+        let OpenRepo { repo, git } = self.forge.open(&repeat.repo).await?;
+        let old = self.find(&repeat.repo, repeat.number).await?.run.summary;
+        if !old.status.is_final() {
+            let text =
+                format!("the run {} is unfinished; wait for it, or cancel it first", old.id());
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+        let (ref_name, commit, patch) = (old.ref_name, old.commit, old.patch);
+        let is_trusted = match patch {
+            Some(patch) => {
+                self.runs_of_patch(repo.id, patch, commit).await?.iter().any(|run| run.is_trusted)
+            }
+            // A run that started without secrets was under review, even if its patch is closed by now.
+            None if !old.is_trusted && old.status != RunStatus::Blocked => false,
+            None => self.trusts(&repo, &ref_name).await?,
+        };
+        let trigger = Trigger::Rerun;
+        let new = NewRun {
+            repo,
+            trigger,
+            actor,
+            ref_name,
+            commit,
+            patch,
+            may_run_commands: true,
+            is_trusted,
+        };
+        self.create_for(&caller, &git, &new).await
+    }
+
+    async fn create_for(&self, caller: &Caller, git: &Git, new: &NewRun) -> Answer<Run> {
+        let missing =
+            || not_found(format!("the commit {:.8} has no file {PIPELINE_FILE}", new.commit));
+        let definition = Definition::read(git, new.commit).await?.ok_or_else(missing)?;
+        let id = self
+            .create(new, &definition, Once::Request(caller.request_id))
+            .await?
+            .ok_or_else(overtaken)?;
+        Ok(self.find(&new.repo.name, id.number).await?.run)
+    }
+
+    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelRun) -> Answer<Run> {
+        let person = self.forge.admit(&caller, Role::Write, &cancel.repo).await?;
+        let rows = self.find(&cancel.repo, cancel.number).await?;
+        let summary = &rows.run.summary;
+        if summary.status.is_final() && summary.status != RunStatus::Cancelled {
+            let text =
+                format!("the run {} has ended already: {}", summary.id(), summary.status.name());
+            return Err(ApiError::new(ErrorCode::Conflict, text));
+        }
+        let stop = Stop {
+            status: RunStatus::Cancelled,
+            note: format!("cancelled by {}", name_of(&person)),
+        };
+        self.stop(rows.id, &stop, None).await?;
+        Ok(self.find(&cancel.repo, cancel.number).await?.run)
+    }
+}
+
+impl Service for Pipelines {
+    fn family(&self) -> Family {
+        Family { number: family::CI, name: "pipelines", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self, |node, caller, request: ListRuns| async move {
+                node.forge.admit(&caller, Role::Read, &request.repo).await?;
+                node.list(&request).await
+            })
+            .on(&self, |node, caller, request: GetRun| async move {
+                node.forge.admit(&caller, Role::Read, &request.repo).await?;
+                node.get(&request).await
+            })
+            .on(&self, |node, caller, request: ReadRunLog| async move {
+                node.forge.admit(&caller, Role::Read, &request.repo).await?;
+                node.log(&request).await
+            })
+            .on(&self, |node, caller, request: ReadArtifact| async move {
+                node.forge.admit(&caller, Role::Read, &request.repo).await?;
+                node.artifact(&request).await
+            })
+            .on(&self, Self::start)
+            .on(&self, Self::cancel)
+            .on(&self, Self::repeat)
+    }
+}

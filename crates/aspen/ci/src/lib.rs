@@ -1,0 +1,23 @@
+//! Pipelines as clients see them. `aspen-ci-server` runs them.
+//!
+//! A [`Pipeline`] is the content of `.aspen/ci.json`. A [`Run`] is one execution of it for a commit.
+//! [`Pipeline::advance`] decides what a run does next.
+//!
+//! Invariant: nothing here performs I/O or reads a clock.
+
+mod fields;
+mod glob;
+pub mod limits;
+mod parse;
+mod pipeline;
+mod plan;
+pub mod requests;
+mod run;
+
+pub use glob::Glob;
+pub use parse::DEFAULT_NAME;
+pub use pipeline::{Cache, JobSpec, Pipeline, Triggers};
+pub use plan::Stop;
+pub use run::{
+    Archive, FileError, JobState, Run, RunJob, RunStatus, RunSummary, Trigger, cut, short_name,
+};

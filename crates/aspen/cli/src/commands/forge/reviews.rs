@@ -1,0 +1,190 @@
+//! What issues and patches share: their requests, and how they look as text and as JSON.
+//!
+//! Invariant: texts of people are indented, so a comment cannot imitate an approval.
+
+use aspen_client::Client;
+use aspen_forge::limits::MAX_FORGE_PAGE;
+use aspen_forge::requests::{ChangeReview, GetReview, ListReviews, Step};
+use aspen_forge::{Action, Entry, Holder, Patch, RepoName, Review, ReviewKind, State, Summary};
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+
+use super::fields;
+use crate::commands::held::shown_time;
+use crate::outcome::{Failure, Outcome, Text};
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Wanted {
+    Open,
+    Closed,
+    Merged,
+    All,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArguments {
+    /// Only this state.
+    #[arg(long, value_enum, default_value = "open")]
+    state: Wanted,
+    /// Most lines to print.
+    #[arg(long, value_name = "NUMBER", default_value = "100")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+/// The issues or the patches of a repository.
+pub(crate) struct Reviews<'c> {
+    pub(crate) client: &'c Client,
+    pub(crate) repo: RepoName,
+    pub(crate) kind: ReviewKind,
+}
+
+impl Reviews<'_> {
+    pub(crate) async fn get(&self, number: u64) -> Result<Review, Failure> {
+        Ok(self.client.send(GetReview { repo: self.repo.clone(), kind: self.kind, number }).await?)
+    }
+
+    /// Takes a step, and prints where it has led.
+    pub(crate) async fn change(&self, number: u64, step: Step) -> Result<Outcome, Failure> {
+        let (repo, kind) = (self.repo.clone(), self.kind);
+        let summary =
+            self.client.send(ChangeReview { repo, kind, number, step: step.clone() }).await?;
+        let text = match (step, &summary.patch) {
+            (Step::Comment { .. }, _) => "commented".to_owned(),
+            (Step::Approve { .. }, Some(patch)) => format!("approved {:.12}", patch.head),
+            (Step::Merge { .. }, Some(Patch { base, merged: Some(merged), .. })) => {
+                format!("merged into {base} as {:.12}", merged.commit)
+            }
+            _ => summary.state.name().to_owned(),
+        };
+        Ok(Outcome::new(document(&summary), text))
+    }
+
+    pub(crate) async fn list(&self, arguments: ListArguments) -> Result<Outcome, Failure> {
+        let state = match arguments.state {
+            Wanted::Open => Some(State::Open),
+            Wanted::Closed => Some(State::Closed),
+            Wanted::Merged => Some(State::Merged),
+            Wanted::All => None,
+        };
+        let (most, limit) = (arguments.limit as usize, arguments.limit.min(MAX_FORGE_PAGE as u32));
+        let list =
+            ListReviews { repo: self.repo.clone(), kind: self.kind, state, before: None, limit };
+        let (mut pages, mut all) = (self.client.pages(list), Vec::new());
+        while all.len() <= most
+            && let Some(page) = pages.next().await
+        {
+            all.extend(page?.reviews);
+        }
+        let is_truncated = all.len() > most;
+        all.truncate(most);
+        let mut json = json!({ "count": all.len(), "is_truncated": is_truncated });
+        let name = if self.kind == ReviewKind::Issue { "issues" } else { "patches" };
+        json[name] = all.iter().map(document).collect();
+        let text = Text::lines(&all.iter().map(line).collect::<Vec<_>>());
+        let note = is_truncated.then(|| format!("there are more {name}; raise --limit"));
+        Ok(Outcome { text, note, ..Outcome::new(json, "") })
+    }
+
+    /// Prints the number of a new review.
+    pub(crate) fn opened(&self, summary: &Summary) -> Outcome {
+        let note = format!("opened {} {} in {}", self.kind.name(), summary.number, self.repo);
+        Outcome::new(document(summary), summary.number.to_string()).with_note(note)
+    }
+}
+
+fn line(summary: &Summary) -> String {
+    let Summary { number, state, author, title, .. } = summary;
+    let branch = summary.patch.as_ref().map(|patch| format!("{}\t", patch.branch));
+    format!("{number}\t{}\t{author}\t{}{title}", state.name(), branch.unwrap_or_default())
+}
+
+fn approvers(patch: &Patch) -> Vec<&str> {
+    patch.approvals.iter().map(Holder::as_str).collect()
+}
+
+fn document(summary: &Summary) -> Value {
+    let mut json = json!({
+        "number": summary.number,
+        "title": summary.title,
+        "author": summary.author.as_str(),
+        "state": summary.state.name(),
+        "created_ms": summary.created_ms,
+        "updated_ms": summary.updated_ms,
+        "comment_count": summary.comment_count,
+    });
+    if let Some(patch) = &summary.patch {
+        (json["base"], json["branch"]) = (patch.base.as_str().into(), patch.branch.as_str().into());
+        (json["head"], json["approvals"]) =
+            (patch.head.to_string().into(), approvers(patch).into());
+        json["merged"] = json!(patch.merged.as_ref().map(|merged| {
+            json!({ "strategy": merged.strategy.name(), "commit": merged.commit.to_string() })
+        }));
+    }
+    json
+}
+
+fn indented(text: &str) -> impl Iterator<Item = String> {
+    text.trim_end().lines().map(|line| format!("    {line}").trim_end().to_owned())
+}
+
+/// An entry of a timeline as lines and as JSON.
+fn entry(Entry { author, time_ms, action }: &Entry) -> (Vec<String>, Value) {
+    let (name, deed, commit) = match action {
+        Action::Comment { line: None, .. } => ("comment", "commented".to_owned(), None),
+        Action::Comment { line: Some(line), .. } => {
+            let place = format!("{}:{}", line.path.escape_debug(), line.number);
+            ("comment", format!("commented on {place} of"), Some(line.commit))
+        }
+        Action::Revise { head } => ("push", "pushed".to_owned(), Some(*head)),
+        Action::Approve { head } => ("approve", "approved".to_owned(), Some(*head)),
+        Action::Merge { strategy, commit, .. } => {
+            ("merge", format!("merged it ({}) as", strategy.name()), Some(*commit))
+        }
+        Action::Close {} => ("close", "closed it".to_owned(), None),
+        Action::Reopen {} => ("reopen", "reopened it".to_owned(), None),
+        Action::OpenIssue { .. } | Action::OpenPatch { .. } => {
+            ("open", "opened it".to_owned(), None)
+        }
+    };
+    let short = commit.map(|commit| format!(" {commit:.12}")).unwrap_or_default();
+    let mut lines = vec![format!("{} {author} {deed}{short}", shown_time(*time_ms))];
+    let commit = commit.map(|commit| commit.to_string());
+    let mut json =
+        json!({ "author": author.as_str(), "time_ms": time_ms, "action": name, "commit": commit });
+    if let Action::Comment { text, line } = action {
+        lines.extend(indented(text));
+        json["text"] = json!(text);
+        json["path"] = json!(line.as_ref().map(|line| &line.path));
+        json["line"] = json!(line.as_ref().map(|line| line.number));
+    }
+    (lines, json)
+}
+
+/// A review with its text and its timeline. `pipeline` is a line about the newest run of a patch.
+pub(crate) fn details(review: &Review, pipeline: Option<String>) -> Outcome {
+    let (summary, patch) = (&review.summary, review.summary.patch.as_ref());
+    let mut lines = fields([
+        (summary.kind().name(), Some(summary.number.to_string())),
+        ("title", Some(summary.title.clone())),
+        ("state", Some(summary.state.name().to_owned())),
+        ("author", Some(summary.author.to_string())),
+        ("opened", Some(shown_time(summary.created_ms))),
+        ("branch", patch.map(|patch| format!("{} into {}", patch.branch, patch.base))),
+        ("commit", patch.map(|patch| patch.head.to_string())),
+        (
+            "approved by",
+            patch.map(|patch| approvers(patch).join(", ")).filter(|all| !all.is_empty()),
+        ),
+        ("pipeline", pipeline),
+    ]);
+    let (blocks, timeline): (Vec<_>, Vec<_>) = review.timeline.iter().map(entry).unzip();
+    let text: Vec<_> = indented(&review.text).collect();
+    for block in [text].into_iter().chain(blocks).filter(|block| !block.is_empty()) {
+        lines.push(String::new());
+        lines.extend(block);
+    }
+    let mut json = document(summary);
+    (json["text"], json["timeline"]) = (json!(review.text), json!(timeline));
+    Outcome::new(json, lines.join("\n"))
+}

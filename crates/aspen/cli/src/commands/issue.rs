@@ -1,0 +1,83 @@
+//! `issue`: reports and tasks of a repository.
+
+use aspen_client::Client;
+use aspen_forge::requests::{OpenIssue, Step};
+use aspen_forge::{RepoName, ReviewKind};
+use clap::{Args, Subcommand};
+
+use super::forge::reviews::{ListArguments, Reviews, details};
+use super::forge::{repo_or_origin, text_of};
+use crate::outcome::{Failure, Outcome};
+
+#[derive(Debug, Args)]
+pub(crate) struct IssueArguments {
+    /// The repository [default: that of the clone in the current folder]
+    #[arg(long, global = true, env = "ASPEN_REPO", value_name = "TEAM/NAME")]
+    repo: Option<RepoName>,
+    #[command(subcommand)]
+    command: IssueCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum IssueCommand {
+    /// Open an issue, and print its number.
+    #[command(after_help = "\
+Examples:
+  aspen-cli issue create 'Login fails' --text 'The button does nothing.'
+  aspen-cli issue create 'Crash at start' --repo team/app --text - < report.md")]
+    Create {
+        /// One line.
+        title: String,
+        /// A description in Markdown; - reads standard input.
+        #[arg(long, allow_hyphen_values = true)]
+        text: Option<String>,
+    },
+    /// List issues, newest first.
+    #[command(
+        after_help = "Examples:\n  aspen-cli issue ls\n  aspen-cli --json issue ls --state all"
+    )]
+    Ls(ListArguments),
+    /// Show an issue with its comments.
+    #[command(after_help = "Example:\n  aspen-cli issue show 7")]
+    Show {
+        /// The issue.
+        number: u64,
+    },
+    /// Add a comment to an issue.
+    #[command(after_help = "Example:\n  aspen-cli issue comment 7 'Fixed in patch 8.'")]
+    Comment {
+        /// The issue.
+        number: u64,
+        /// The comment in Markdown; - reads standard input.
+        text: String,
+    },
+    /// Close an issue.
+    #[command(after_help = "Example:\n  aspen-cli issue close 7")]
+    Close {
+        /// The issue.
+        number: u64,
+    },
+    /// Open a closed issue again.
+    #[command(after_help = "Example:\n  aspen-cli issue reopen 7")]
+    Reopen {
+        /// The issue.
+        number: u64,
+    },
+}
+
+pub(super) async fn run(client: &Client, arguments: IssueArguments) -> Result<Outcome, Failure> {
+    let issues = Reviews { client, repo: repo_or_origin(arguments.repo)?, kind: ReviewKind::Issue };
+    match arguments.command {
+        IssueCommand::Create { title, text } => {
+            let (repo, text) = (issues.repo.clone(), text_of(text.unwrap_or_default())?);
+            Ok(issues.opened(&client.send(OpenIssue { repo, title, text }).await?))
+        }
+        IssueCommand::Ls(arguments) => issues.list(arguments).await,
+        IssueCommand::Show { number } => Ok(details(&issues.get(number).await?, None)),
+        IssueCommand::Comment { number, text } => {
+            issues.change(number, Step::Comment { text: text_of(text)?, place: None }).await
+        }
+        IssueCommand::Close { number } => issues.change(number, Step::Close {}).await,
+        IssueCommand::Reopen { number } => issues.change(number, Step::Reopen {}).await,
+    }
+}

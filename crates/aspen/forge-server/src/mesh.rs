@@ -1,0 +1,114 @@
+//! Git through the mesh, for `aspen://` addresses: no HTTP port and no certificate are needed.
+//!
+//! A client asks a member with [`OpenGit`], which checks its token. It then calls that member, and repeats the
+//! request as the first message. The call carries git's own protocol in both directions, as SSH would. An empty
+//! message ends the client's input.
+//!
+//! Invariant: a call is served only for the node, the repository and the direction that were allowed.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+
+use aspen_api::codec::Wire;
+use aspen_api::service::{Caller, Origin};
+use aspen_api::{ApiError, ErrorCode};
+use aspen_forge::requests::{GIT_METHOD, GIT_SERVICE, GitOpened, OpenGit};
+use aspen_forge::{RepoName, Role};
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
+use net_node::{NodeId, RpcFailure, RpcSender, RpcStream, Served};
+use net_types::lock;
+use tokio::time::{Instant, timeout};
+
+use crate::limits::{GIT_GRANT_TIME, GIT_PACK_TIME, MAX_GIT_GRANTS};
+use crate::{Answer, Forge, Person, invalid, receive, too_large, unavailable};
+
+/// Bytes of a message.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// A client's node, a repository, and whether the client pushes.
+type Allowed = (NodeId, RepoName, bool);
+
+/// Who may begin a call, and until when.
+#[derive(Default)]
+pub(crate) struct Grants(Mutex<HashMap<Allowed, (Person, Instant)>>);
+
+pub(crate) async fn open(forge: Arc<Forge>, caller: Caller, request: OpenGit) -> Answer<GitOpened> {
+    let Origin::Mesh(client) = caller.origin else {
+        return Err(invalid("only nodes of the mesh use aspen:// addresses"));
+    };
+    let role = if request.is_push { Role::Write } else { Role::Read };
+    let person = forge.admit(&caller, role, &request.repo).await?;
+    if request.is_push {
+        person.holder()?;
+    }
+    // A member that is cut off from the others must not be the one that answers first.
+    forge.repo(&request.repo).await?;
+    let (mut grants, now) = (lock(&forge.grants.0), Instant::now());
+    grants.retain(|_, (_, until)| *until > now);
+    if grants.len() >= MAX_GIT_GRANTS {
+        let text = format!("{MAX_GIT_GRANTS} clients have just asked this node for git; try again");
+        return Err(ApiError::new(ErrorCode::AtCapacity, text));
+    }
+    grants
+        .insert((client.node_id(), request.repo, request.is_push), (person, now + GIT_GRANT_TIME));
+    Ok(GitOpened { ttl_ms: GIT_GRANT_TIME.as_millis() as u64 })
+}
+
+/// Answers the calls of clients for as long as the result lives.
+pub(crate) fn serve(forge: &Arc<Forge>) -> Answer<Served> {
+    let (service, forge) = (forge.site.mesh.service(GIT_SERVICE).unlisted(), forge.clone());
+    let service = service.duplex(GIT_METHOD, move |context, input, output| {
+        let session = timeout(GIT_PACK_TIME, session(forge.clone(), context.peer, input, output));
+        async move {
+            let ended =
+                session.await.unwrap_or_else(|_| Err(too_large("git took more than an hour")));
+            ended.map_err(|error| RpcFailure::refused("git", error.message))
+        }
+    });
+    service.start().map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))
+}
+
+fn broken(error: impl ToString) -> ApiError {
+    unavailable(error.to_string())
+}
+
+async fn session(
+    forge: Arc<Forge>,
+    client: NodeId,
+    input: RpcStream<Bytes>,
+    mut output: RpcSender<Bytes>,
+) -> Answer<()> {
+    let mut input =
+        input.map_err(broken).try_take_while(|piece| future::ok(!piece.is_empty())).boxed();
+    let first = timeout(GIT_GRANT_TIME, input.try_next()).await.map_err(broken)??;
+    let OpenGit { repo, is_push } = OpenGit::from_bytes(first.unwrap_or_default())?;
+    let grant = lock(&forge.grants.0).get(&(client, repo.clone(), is_push)).cloned();
+    let (person, _) = grant
+        .filter(|(_, until)| *until > Instant::now())
+        .ok_or_else(|| ApiError::new(ErrorCode::Unauthorized, "ask for access first"))?;
+    if !is_push {
+        let call = forge.open(&repo).await?.git.upload_pack(&[]).input_stream(input);
+        return send(&mut output, call.stream().await?.map_err(broken)).await;
+    }
+    let refs = receive::advertise(&forge, &repo).await?;
+    send(&mut output, stream::iter([Ok(refs.into())])).await?;
+    // The client's hooks run now, perhaps for minutes, and need no turn.
+    let Some(first) = input.try_next().await? else { return Ok(()) };
+    let (input, turn) = (stream::iter([Ok(first)]).chain(input), forge.program.push_turn().await?);
+    send(&mut output, receive::receive(forge, (repo, person, None), input, turn).await?).await
+}
+
+async fn send(
+    output: &mut RpcSender<Bytes>,
+    data: impl Stream<Item = Answer<Bytes>>,
+) -> Answer<()> {
+    let mut data = pin!(data);
+    while let Some(mut rest) = data.try_next().await? {
+        while !rest.is_empty() {
+            output.send(&rest.split_to(rest.len().min(PIECE_BYTES))).await.map_err(broken)?;
+        }
+    }
+    Ok(())
+}

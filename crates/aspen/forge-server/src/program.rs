@@ -1,0 +1,130 @@
+//! The installed `git`: where it is, and how many of its processes run.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use aspen_api::{ApiError, ErrorCode};
+use prometheus::core::Collector;
+use tokio::process::Command;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::Answer;
+use crate::limits::{GIT_QUEUE_TIME, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS};
+
+/// The first version with `merge-tree --write-tree`.
+const OLDEST: (u32, u32) = (2, 38);
+
+/// The right to run one process, fetch or push.
+pub(crate) type Turn = OwnedSemaphorePermit;
+
+/// See the module.
+pub(crate) struct Program {
+    path: OnceCell<PathBuf>,
+    processes: Turns,
+    fetches: Turns,
+    pushes: Turns,
+}
+
+struct Turns {
+    free: Arc<Semaphore>,
+    given: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Turns {
+    fn new(count: usize) -> Self {
+        Self {
+            free: Arc::new(Semaphore::new(count)),
+            given: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+        }
+    }
+
+    /// Waits for a turn. `AT_CAPACITY` if none comes in time.
+    async fn take(&self) -> Answer<Turn> {
+        let turn = timeout(GIT_QUEUE_TIME, self.free.clone().acquire_owned()).await;
+        let turn = turn.ok().and_then(Result::ok);
+        if turn.is_some() { &self.given } else { &self.refused }.fetch_add(1, Ordering::Relaxed);
+        turn.ok_or_else(|| {
+            let text =
+                "this node runs as many git processes as it may; try again, or use another member";
+            ApiError::new(ErrorCode::AtCapacity, text)
+        })
+    }
+}
+
+impl Default for Program {
+    fn default() -> Self {
+        Self {
+            path: OnceCell::new(),
+            processes: Turns::new(MAX_GIT_PROCESSES),
+            fetches: Turns::new(MAX_GIT_TRANSFERS),
+            pushes: Turns::new(MAX_GIT_TRANSFERS),
+        }
+    }
+}
+
+impl Program {
+    /// Where git is. `FEATURE_DISABLED` until one is installed that is new enough.
+    pub(crate) async fn path(&self) -> Answer<&PathBuf> {
+        self.path.get_or_try_init(find).await
+    }
+
+    pub(crate) async fn process_turn(&self) -> Answer<Turn> {
+        self.processes.take().await
+    }
+
+    pub(crate) async fn fetch_turn(&self) -> Answer<Turn> {
+        self.fetches.take().await
+    }
+
+    pub(crate) async fn push_turn(&self) -> Answer<Turn> {
+        self.pushes.take().await
+    }
+
+    pub(crate) fn collector(self: Arc<Self>) -> Box<dyn Collector> {
+        net_metrics::collector("aspen_git", move |families| {
+            let all =
+                [("command", &self.processes), ("fetch", &self.fetches), ("push", &self.pushes)];
+            let rows = |count: fn(&Turns) -> &AtomicU64| {
+                all.map(|(kind, turns)| (kind, count(turns).load(Ordering::Relaxed)))
+            };
+            let (begun, refused) = (rows(|turns| &turns.given), rows(|turns| &turns.refused));
+            families.counters(
+                "aspen_git_started_total",
+                "Git commands, fetches and pushes.",
+                "kind",
+                begun,
+            );
+            let help =
+                "Git commands, fetches and pushes that were refused because too many others ran.";
+            families.counters("aspen_git_refused_total", help, "kind", refused);
+        })
+    }
+}
+
+async fn find() -> Answer<PathBuf> {
+    let missing = |found: &str| {
+        let (major, minor) = OLDEST;
+        let text = format!(
+            "repositories need git {major}.{minor} or newer on every member, and this node has {found}; install git"
+        );
+        ApiError::new(ErrorCode::FeatureDisabled, text)
+    };
+    let runs = |file: &PathBuf| {
+        file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    let files = std::env::split_paths(&folders).map(|folder| folder.join("git"));
+    let path = files.filter(|file| file.is_absolute()).find(runs).ok_or_else(|| missing("none"))?;
+    let output = Command::new(&path).arg("version").output().await.map_err(|_| missing("none"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut numbers = text.split([' ', '.']).filter_map(|word| word.trim().parse().ok());
+    match numbers.next().zip(numbers.next()) {
+        Some(version) if version >= OLDEST => Ok(path),
+        _ => Err(missing(text.trim())),
+    }
+}

@@ -1,0 +1,299 @@
+//! What a change of an issue or a patch adds to an edit.
+//!
+//! Invariant: the summary of a review, the index of open patches and the counts of the repository change in the
+//! transaction that stores the change.
+
+use aspen_api::codec::Wire;
+use aspen_forge::limits::{MAX_REVIEW_BYTES, MAX_REVIEW_CHANGES};
+use aspen_forge::requests::OpenPatch;
+use aspen_forge::{
+    Action, Branch, Change, Line, Oid, Patch, RefName, Review, ReviewKind, State, Summary,
+};
+
+use crate::edit::Edit;
+use crate::repos::one_line;
+use crate::reviews::Loaded;
+use crate::{Answer, Cause, Event, Person, conflict, invalid, not_found, rows, too_large};
+
+pub(crate) fn checked_title(title: &str) -> Answer<String> {
+    one_line("title", title)?;
+    match title.trim() {
+        "" => Err(invalid("the title is empty")),
+        title => Ok(title.to_owned()),
+    }
+}
+
+/// The patch of a review, which must be open and have the commit that a person has looked at.
+pub(crate) fn open_patch<'s>(summary: &'s Summary, commit: Option<&str>) -> Answer<&'s Patch> {
+    let (number, patch) = (summary.number, summary.patch.as_ref());
+    let patch = patch.ok_or_else(|| invalid("only patches are approved and merged"))?;
+    if summary.state != State::Open {
+        return Err(conflict(format!("patch {number} is {}", summary.state.name())));
+    }
+    match commit {
+        Some(commit) if commit.len() < 7 => Err(invalid("name a commit with at least 7 digits")),
+        Some(commit) if !patch.head.to_string().starts_with(&commit.to_ascii_lowercase()) => {
+            Err(conflict(format!(
+                "patch {number} is at commit {:.12}, not at {commit}; review it again",
+                patch.head
+            )))
+        }
+        _ => Ok(patch),
+    }
+}
+
+impl Edit {
+    pub(crate) async fn load(&self, kind: ReviewKind, number: u64) -> Answer<Loaded> {
+        self.forge.load(&self.row.repo, (kind, number), Some(self.revision())).await
+    }
+
+    /// The commit of a branch, once the refs are loaded.
+    pub(crate) fn branch(&self, branch: &Branch) -> Answer<Oid> {
+        let missing =
+            || not_found(format!("{} has no branch {branch}; push it first", self.row.repo.name));
+        self.refs.get(branch.to_ref().as_str()).copied().ok_or_else(missing)
+    }
+
+    /// The number of the open patch of each branch.
+    pub(crate) async fn open_patches(&self, branches: &[Branch]) -> Answer<Vec<Option<u64>>> {
+        if self.row.repo.open_patches == 0 {
+            return Ok(vec![None; branches.len()]);
+        }
+        let keys =
+            branches.iter().map(|branch| rows::open_patch(self.row.repo.id, branch)).collect();
+        let items = rows::read_all(&self.forge.site.store, keys, Some(self.revision())).await?;
+        let numbers =
+            items.into_iter().map(|item| item.map(|item| u64::from_newer(item.value)).transpose());
+        Ok(numbers.collect::<Result<_, _>>()?)
+    }
+
+    pub(crate) async fn ensure_no_open_patch(&self, branch: &Branch) -> Answer<()> {
+        match self.open_patches(std::slice::from_ref(branch)).await?.pop().flatten() {
+            Some(number) => {
+                Err(conflict(format!("the branch {branch} has the open patch {number}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Stores a change with the state after it. `was_open` is the state before it.
+    fn store(&mut self, change: Change, summary: &Summary, was_open: bool) {
+        let (id, number, is_open) =
+            (self.row.repo.id, summary.number, summary.state == State::Open);
+        let key = rows::change(id, number, change.id());
+        self.set(key, &change.sign(&*self.forge.site.sign));
+        self.set(rows::summary(id, summary.kind(), number), summary);
+        self.number = number;
+        if is_open == was_open {
+            return;
+        }
+        let repo = &mut self.row.repo;
+        let count =
+            if summary.patch.is_some() { &mut repo.open_patches } else { &mut repo.open_issues };
+        *count = if is_open { *count + 1 } else { count.saturating_sub(1) };
+        match &summary.patch {
+            Some(patch) if is_open => self.set(rows::open_patch(id, &patch.branch), &number),
+            Some(patch) => self.delete(rows::open_patch(id, &patch.branch)),
+            None => {}
+        }
+    }
+
+    fn change(&self, person: &Person, review: Option<&Review>, action: Action) -> Answer<Change> {
+        let site = &self.forge.site;
+        Ok(Change {
+            repo: self.row.repo.id,
+            number: review.map_or(self.row.last_number + 1, |review| review.summary.number),
+            parents: review.map(|review| review.tips.clone()).unwrap_or_default(),
+            author: person.holder()?.clone(),
+            time_ms: site.member.wall_ms(),
+            signer: site.mesh.entity_id(),
+            action,
+        })
+    }
+
+    pub(crate) fn open_review(&mut self, person: &Person, action: Action) -> Answer<Summary> {
+        let change = self.change(person, None, action)?;
+        change.check()?;
+        let summary =
+            Review::open(&change).ok_or_else(|| invalid("the change opens no review"))?.summary;
+        self.row.last_number = summary.number;
+        self.store(change, &summary, false);
+        Ok(summary)
+    }
+
+    /// Opens a patch for a branch that has none. After an error the edit is unchanged.
+    pub(crate) fn open_patch(
+        &mut self,
+        person: &Person,
+        new: &OpenPatch,
+        head: Oid,
+    ) -> Answer<Summary> {
+        let base = new.base.as_ref().unwrap_or(&self.row.repo.settings.default_branch).clone();
+        if base == new.branch {
+            return Err(invalid(format!(
+                "a patch for {base} needs a branch of its own; push another branch"
+            )));
+        }
+        self.branch(&base)?;
+        let (title, text, branch) =
+            (checked_title(&new.title)?, new.text.clone(), new.branch.clone());
+        let summary =
+            self.open_review(person, Action::OpenPatch { title, text, base, branch, head })?;
+        self.set_ref(&RefName::of_patch(summary.number), Some(head));
+        Ok(summary)
+    }
+
+    /// Adds a change to a review, unless it has no effect. Returns whether it has one. After an error the edit is
+    /// unchanged.
+    pub(crate) fn add(
+        &mut self,
+        person: &Person,
+        loaded: &mut Loaded,
+        action: Action,
+    ) -> Answer<bool> {
+        // The rest of the room is for the changes that end a review.
+        let percent = match action {
+            Action::Comment { .. } => 80,
+            Action::Revise { .. } | Action::Reopen {} => 90,
+            _ => 99,
+        };
+        let (count, bytes) = loaded.size;
+        if count >= MAX_REVIEW_CHANGES * percent / 100 || bytes >= MAX_REVIEW_BYTES * percent / 100
+        {
+            let (kind, number) =
+                (loaded.review.summary.kind().name(), loaded.review.summary.number);
+            return Err(too_large(format!(
+                "{kind} {number} is too long; close it, and open a new one"
+            )));
+        }
+        let change = self.change(person, Some(&loaded.review), action)?;
+        change.check()?;
+        let mut review = loaded.review.clone();
+        if !review.apply(&change) {
+            return Ok(false);
+        }
+        self.store(change, &review.summary, loaded.review.summary.state == State::Open);
+        loaded.review = review;
+        Ok(true)
+    }
+
+    /// Gives an open patch a new head. Returns whether it had another one.
+    pub(crate) fn revise(
+        &mut self,
+        person: &Person,
+        loaded: &mut Loaded,
+        head: Oid,
+    ) -> Answer<bool> {
+        let is_new = self.add(person, loaded, Action::Revise { head })?;
+        let name = RefName::of_patch(loaded.review.summary.number);
+        // A cleared repository lacks the ref of an unchanged patch too.
+        if self.refs.get(name.as_str()) != Some(&head) {
+            self.set_ref(&name, Some(head));
+        }
+        Ok(is_new)
+    }
+
+    /// The event about a commit of a ref, which had the object `before`.
+    pub(crate) fn event(
+        &self,
+        person: &Person,
+        (cause, patch): (Cause, Option<u64>),
+        (ref_name, before): (RefName, Option<Oid>),
+        commit: Oid,
+    ) -> Answer<Event> {
+        Ok(Event {
+            repo: self.row.repo.name.clone(),
+            repo_id: self.row.repo.id,
+            cause,
+            ref_name,
+            before,
+            commit,
+            patch,
+            actor: person.holder()?.clone(),
+            may_run_commands: person.may_run_commands(),
+            time_ms: self.forge.site.member.wall_ms(),
+        })
+    }
+
+    /// Tells pipelines of the head of a patch. Returns whether the transaction has room for that.
+    pub(crate) fn tell_of_patch(
+        &mut self,
+        person: &Person,
+        cause: Cause,
+        summary: &Summary,
+    ) -> Answer<bool> {
+        let Some(patch) = &summary.patch else { return Ok(true) };
+        let base = (patch.base.to_ref(), self.branch(&patch.base).ok());
+        let event = self.event(person, (cause, Some(summary.number)), base, patch.head)?;
+        Ok(self.tell(&event))
+    }
+
+    pub(crate) async fn comment(
+        &mut self,
+        person: &Person,
+        loaded: &mut Loaded,
+        text: &str,
+        place: Option<(String, u32)>,
+    ) -> Answer<()> {
+        if text.trim().is_empty() {
+            return Err(invalid("the comment is empty"));
+        }
+        let line = match (place, &loaded.review.summary.patch) {
+            (None, _) => None,
+            (Some(_), None) => return Err(invalid("only patches have comments on lines")),
+            (Some((path, number)), Some(patch)) => {
+                let found = self.sync().await?.objects(&[format!("{}:{path}", patch.head)]).await?;
+                if number == 0 || !matches!(&found[..], [Some((_, kind))] if kind == "blob") {
+                    return Err(not_found(format!(
+                        "the patch has no line {number} in a file {path:?}"
+                    )));
+                }
+                Some(Line { commit: patch.head, path, number })
+            }
+        };
+        self.add(person, loaded, Action::Comment { text: text.to_owned(), line }).map(drop)
+    }
+
+    pub(crate) fn close(&mut self, person: &Person, loaded: &mut Loaded) -> Answer<()> {
+        match loaded.review.summary.state {
+            State::Merged => {
+                Err(conflict(format!("patch {} is merged", loaded.review.summary.number)))
+            }
+            State::Open | State::Closed => self.add(person, loaded, Action::Close {}).map(drop),
+        }
+    }
+
+    pub(crate) async fn reopen(&mut self, person: &Person, loaded: &mut Loaded) -> Answer<()> {
+        let summary = &loaded.review.summary;
+        let branch = match (summary.state, &summary.patch) {
+            (State::Merged, _) => {
+                return Err(conflict(format!("patch {} is merged", summary.number)));
+            }
+            (State::Open, _) => return Ok(()),
+            (State::Closed, None) => return self.add(person, loaded, Action::Reopen {}).map(drop),
+            (State::Closed, Some(patch)) => patch.branch.clone(),
+        };
+        self.load_refs().await?;
+        self.ensure_no_open_patch(&branch).await?;
+        let head = self.branch(&branch)?;
+        self.add(person, loaded, Action::Reopen {})?;
+        if self.revise(person, loaded, head)? {
+            self.tell_of_patch(person, Cause::Patch, &loaded.review.summary)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn approve(
+        &mut self,
+        person: &Person,
+        loaded: &mut Loaded,
+        commit: Option<&str>,
+    ) -> Answer<()> {
+        let head = open_patch(&loaded.review.summary, commit)?.head;
+        self.load_refs().await?;
+        if self.add(person, loaded, Action::Approve { head })? {
+            self.tell_of_patch(person, Cause::Approval, &loaded.review.summary)?;
+        }
+        Ok(())
+    }
+}

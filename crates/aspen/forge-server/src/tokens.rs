@@ -1,0 +1,162 @@
+//! The tokens that members have signed for people.
+//!
+//! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name, and they
+//! stay valid after the node that signed them has left the cluster.
+
+use aspen_api::codec::Wire;
+use aspen_api::kv::{Lifetime, WriteOperation};
+use aspen_api::service::{Caller, Origin};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore};
+use aspen_auth::{Audience, Capability, Claims, Token, TokenId, revocation_key};
+use aspen_forge::limits::{MAX_ISSUED_TOKEN_SECONDS, MAX_ISSUED_TOKENS};
+use aspen_forge::requests::{IssueToken, IssuedToken, ListedToken, RevokeTokens, TokenList};
+use data_encoding::HEXLOWER;
+
+use crate::{Answer, Forge, Person, invalid, not_found, random, rows, too_large};
+
+const LISTED: &str = "_sys:issued-token/";
+/// Time for which a token stays listed and revoked after its end, since clocks differ.
+const GRACE_MS: u64 = 3_600_000;
+/// Tokens that one transaction changes.
+const BATCH: usize = 400;
+
+/// The keys of the list.
+pub fn listed_tokens() -> KeyRange {
+    rows::under(LISTED)
+}
+
+/// The token that a key of the list names.
+pub fn listed_token(key: &Key) -> Option<TokenId> {
+    let digits = key.as_bytes().strip_prefix(LISTED.as_bytes())?;
+    Some(TokenId(HEXLOWER.decode(digits).ok()?.try_into().ok()?))
+}
+
+fn key(id: &TokenId) -> Key {
+    rows::key(format!("{LISTED}{id}"))
+}
+
+impl Forge {
+    /// A node that checks no tokens lets a request for administrators pass, whatever its token allows.
+    async fn ensure_admin(&self, caller: &Caller) -> Answer<()> {
+        match self.caller(caller).await? {
+            Person::Holder(_, grant) if !grant.is_admin() => {
+                Err(ApiError::new(ErrorCode::Forbidden, "only the capability admin manages tokens"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The listed tokens that may still be valid. Deletes some of the others.
+    async fn listed(&self, should_delete: bool) -> Answer<Vec<(TokenId, ListedToken)>> {
+        let (mut valid, mut expired, now) = (Vec::new(), Vec::new(), self.site.member.wall_ms());
+        for row in rows::scan(&self.site.store, listed_tokens(), None).await? {
+            let token = ListedToken::from_newer(row.item.value)?;
+            match listed_token(&row.key) {
+                Some(id) if token.expires_ms.saturating_add(GRACE_MS) > now => {
+                    valid.push((id, token));
+                }
+                _ if expired.len() < BATCH => expired.push(WriteOperation::Delete { key: row.key }),
+                _ => {}
+            }
+        }
+        if should_delete && !expired.is_empty() {
+            self.site.store.write(expired).await?;
+        }
+        Ok(valid)
+    }
+
+    pub(crate) async fn issue_token(
+        &self,
+        caller: &Caller,
+        request: IssueToken,
+    ) -> Answer<IssuedToken> {
+        self.ensure_admin(caller).await?;
+        let IssueToken { holder, capabilities, ttl_seconds } = request;
+        if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&ttl_seconds) {
+            return Err(invalid("a token is valid for at least one second and at most five years"));
+        }
+        if !capabilities
+            .iter()
+            .all(|own| matches!(own, Capability::Repo { .. } | Capability::Shell {}))
+        {
+            return Err(invalid("a member signs only roles in repositories, and shell"));
+        }
+        let (issuer, now) = (self.site.mesh.entity_id(), self.site.member.wall_ms() / 1_000);
+        let claims =
+            Claims::root(issuer, Audience::Bearer {}, capabilities.clone(), now, now + ttl_seconds);
+        let nonce = Some([random(), random()].map(u64::to_le_bytes).concat().into());
+        let token = Claims { nonce, ..claims }
+            .named(&holder)
+            .and_then(|claims| Token::sign_with(claims, &*self.site.sign))
+            .map_err(|error| invalid(error.to_string()))?;
+        self.ensure_trusted(&token).await?;
+        let _adding = self.creating.lock().await;
+        if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
+            let advice = "revoke some with \"aspen-cli repo revoke\"";
+            return Err(too_large(format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}")));
+        }
+        let (id, expires_ms) = (token.id(), (now + ttl_seconds) * 1_000);
+        let listed = ListedToken { id: id.to_string(), holder, capabilities, expires_ms };
+        self.site.store.set(key(&id), listed.to_bytes()).await?;
+        Ok(IssuedToken { token: token.to_text(), expires_ms })
+    }
+
+    async fn ensure_trusted(&self, token: &Token) -> Answer<()> {
+        match (self.site.check_token)(Origin::Process, token.record().clone()).await {
+            Err(error) if error.code == ErrorCode::Unauthorized => {
+                let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
+                            \"aspen-cli token create --name NAME\" and one of these keys";
+                Err(ApiError::new(ErrorCode::FeatureDisabled, text))
+            }
+            checked => checked.map(drop),
+        }
+    }
+
+    pub(crate) async fn list_tokens(&self, caller: &Caller) -> Answer<TokenList> {
+        self.ensure_admin(caller).await?;
+        let mut tokens = Vec::new();
+        // `token revoke` leaves the row of a token.
+        for batch in self.listed(false).await?.chunks(BATCH) {
+            let keys = batch.iter().map(|(id, _)| revocation_key(id)).collect();
+            let revoked = rows::read_all(&self.site.store, keys, None).await?;
+            let valid = batch.iter().zip(revoked).filter(|(_, revoked)| revoked.is_none());
+            tokens.extend(valid.map(|((_, token), _)| token.clone()));
+        }
+        tokens.sort_by(|one, other| {
+            (&one.holder, one.expires_ms).cmp(&(&other.holder, other.expires_ms))
+        });
+        Ok(TokenList { tokens })
+    }
+
+    pub(crate) async fn revoke_tokens(
+        &self,
+        caller: &Caller,
+        request: &RevokeTokens,
+    ) -> Answer<TokenList> {
+        self.ensure_admin(caller).await?;
+        let (mut tokens, now) = (self.listed(true).await?, self.site.member.wall_ms());
+        let start = request.id.as_deref().unwrap_or_default();
+        tokens.retain(|(_, token)| token.holder == request.holder && token.id.starts_with(start));
+        if tokens.is_empty() {
+            let text = format!(
+                "{:?} has no such token; list the tokens with \"aspen-cli repo tokens\"",
+                request.holder
+            );
+            return Err(not_found(text));
+        }
+        for batch in tokens.chunks(BATCH) {
+            let revoke = |(id, token): &(TokenId, ListedToken)| {
+                let lifetime =
+                    Lifetime::Ttl { ttl_ms: token.expires_ms.saturating_sub(now) + GRACE_MS };
+                let mark = WriteOperation::Set {
+                    key: revocation_key(id),
+                    value: Default::default(),
+                    lifetime,
+                };
+                [mark, WriteOperation::Delete { key: key(id) }]
+            };
+            self.site.store.write(batch.iter().flat_map(revoke).collect()).await?;
+        }
+        Ok(TokenList { tokens: tokens.into_iter().map(|(_, token)| token).collect() })
+    }
+}

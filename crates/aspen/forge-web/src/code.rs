@@ -1,0 +1,290 @@
+//! Source code as lines of HTML, with colours.
+//!
+//! The highlighter only names ranges of the text. It has no regular expressions, which could backtrack on
+//! hostile code.
+//!
+//! Invariant: all text is escaped here, whatever ranges the highlighter names; no element spans two lines.
+
+use std::ops::Range;
+
+use maud::{Markup, PreEscaped};
+use oxidoc_highlight::token::TokenKind;
+use pulldown_cmark::{Event, Parser, Tag};
+
+use crate::limits::{MAX_HIGHLIGHTED_BYTES, MAX_SHOWN_LINE_BYTES};
+use crate::read::file_name;
+use crate::text::is_hidden;
+
+/// A language that gets colours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Language(&'static str);
+
+/// The highlighter's name of each language, and the words that name it: extensions, files, programs and the
+/// words after a fence of Markdown.
+const LANGUAGES: [(&str, &[&str]); 19] = [
+    ("rust", &["rs"]),
+    ("go", &["golang"]),
+    ("python", &["py", "pyi", "python3"]),
+    ("javascript", &["js", "mjs", "cjs", "node"]),
+    ("jsx", &[]),
+    ("typescript", &["ts", "mts", "cts"]),
+    ("tsx", &[]),
+    ("c", &["h"]),
+    ("cpp", &["cc", "cxx", "c++", "hpp", "hh", "hxx"]),
+    ("java", &["kt", "kotlin"]),
+    ("bash", &["sh", "zsh", "shell"]),
+    ("json", &["jsonc", "json5"]),
+    ("toml", &["cargo.lock"]),
+    ("yaml", &["yml"]),
+    ("html", &["htm", "vue"]),
+    ("xml", &["svg"]),
+    ("css", &["scss", "less"]),
+    ("sql", &[]),
+    ("markdown", &["md"]),
+];
+
+impl Language {
+    pub(crate) const MARKDOWN: Self = Self("markdown");
+
+    pub(crate) fn named(word: &str) -> Option<Self> {
+        let is_it = |name: &&str| name.eq_ignore_ascii_case(word);
+        let found = LANGUAGES.iter().find(|(name, more)| is_it(name) || more.iter().any(is_it));
+        found.map(|(name, _)| Self(name))
+    }
+
+    /// The language of a file, by its name or by the program after `#!`.
+    pub(crate) fn of(path: &[u8], content: &str) -> Option<Self> {
+        let name = String::from_utf8_lossy(file_name(path));
+        let by_name =
+            name.rsplit_once('.').and_then(|(_, end)| Self::named(end).or(Self::named(&name)));
+        let by_program = || {
+            content
+                .strip_prefix("#!")?
+                .lines()
+                .next()?
+                .split(['/', ' '])
+                .take(8)
+                .find_map(Self::named)
+        };
+        by_name.or_else(by_program)
+    }
+
+    /// Ranges of a text with their classes in the style sheet.
+    fn spans(self, text: &str) -> Vec<(Range<usize>, &'static str)> {
+        if self == Self::MARKDOWN {
+            // The highlighter's own scanner for Markdown panics on some texts.
+            let spans = Parser::new(text).into_offset_iter();
+            return spans
+                .filter_map(|(event, range)| Some((range, markdown_class(&event)?)))
+                .collect();
+        }
+        let tokens = oxidoc_highlight::scan(text, self.0).into_iter();
+        tokens.filter_map(|token| Some((token.start..token.end, class(token.kind)?))).collect()
+    }
+}
+
+fn class(kind: TokenKind) -> Option<&'static str> {
+    match kind {
+        TokenKind::Keyword => Some("k"),
+        TokenKind::String => Some("s"),
+        TokenKind::Comment => Some("c"),
+        TokenKind::Number | TokenKind::Builtin | TokenKind::Attr | TokenKind::Property => Some("n"),
+        TokenKind::Function => Some("f"),
+        TokenKind::Type | TokenKind::Variable => Some("t"),
+        TokenKind::Operator | TokenKind::Punctuation | TokenKind::Plain => None,
+    }
+}
+
+fn markdown_class(event: &Event<'_>) -> Option<&'static str> {
+    match event {
+        Event::Start(Tag::Heading { .. }) => Some("k"),
+        Event::Start(Tag::CodeBlock(_)) | Event::Code(_) => Some("s"),
+        Event::Start(Tag::Link { .. } | Tag::Image { .. }) => Some("n"),
+        Event::Start(Tag::Emphasis | Tag::Strong) => Some("t"),
+        Event::Html(_) | Event::InlineHtml(_) => Some("c"),
+        _ => None,
+    }
+}
+
+/// Highlights the code of one page, until its budget is spent.
+pub(crate) struct Highlighter {
+    bytes_left: usize,
+}
+
+impl Default for Highlighter {
+    fn default() -> Self {
+        Self { bytes_left: MAX_HIGHLIGHTED_BYTES }
+    }
+}
+
+impl Highlighter {
+    /// The HTML of each line.
+    pub(crate) fn lines(&mut self, text: &str, language: Option<Language>) -> Vec<Markup> {
+        let mut spans = Vec::new();
+        if let Some(language) = language.filter(|_| text.len() <= self.bytes_left) {
+            self.bytes_left -= text.len();
+            spans = language.spans(text);
+        }
+        let (mut lines, mut done) = (Lines::default(), 0);
+        for (range, class) in spans {
+            // A range may overlap the one before, or split a character.
+            if let (Some(gap), Some(span)) = (text.get(done..range.start), text.get(range.clone()))
+            {
+                lines.push(gap, None);
+                lines.push(span, Some(class));
+                done = range.end;
+            }
+        }
+        lines.push(&text[done..], None);
+        lines.finish()
+    }
+}
+
+/// Collects pieces of text as lines of HTML, and cuts long lines.
+#[derive(Default)]
+pub(crate) struct Lines {
+    done: Vec<Markup>,
+    html: String,
+    /// Bytes of text in the last line, with those that were cut.
+    bytes: usize,
+    /// Whether the last piece ended with a carriage return, which is shown unless a newline follows.
+    has_return: bool,
+}
+
+impl Lines {
+    pub(crate) fn push(&mut self, text: &str, class: Option<&'static str>) {
+        for (index, piece) in text.split('\n').enumerate() {
+            if index > 0 {
+                self.end_line();
+            }
+            if piece.is_empty() {
+                continue;
+            }
+            if std::mem::replace(&mut self.has_return, piece.ends_with('\r')) {
+                self.append("\r", None);
+            }
+            self.append(piece.strip_suffix('\r').unwrap_or(piece), class);
+        }
+    }
+
+    fn append(&mut self, piece: &str, class: Option<&'static str>) {
+        let room = MAX_SHOWN_LINE_BYTES.saturating_sub(self.bytes);
+        self.bytes += piece.len();
+        let piece = &piece[..piece.floor_char_boundary(room)];
+        match class {
+            _ if piece.is_empty() => {}
+            Some(class) => {
+                self.html.extend(["<span class=\"", class, "\">"]);
+                escape(piece, &mut self.html);
+                self.html.push_str("</span>");
+            }
+            None => escape(piece, &mut self.html),
+        }
+    }
+
+    fn end_line(&mut self) {
+        if self.bytes > MAX_SHOWN_LINE_BYTES {
+            self.html.push_str("<mark>… line cut</mark>");
+        }
+        self.done.push(PreEscaped(std::mem::take(&mut self.html)));
+        (self.bytes, self.has_return) = (0, false);
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<Markup> {
+        if self.bytes > 0 {
+            self.end_line();
+        }
+        self.done
+    }
+}
+
+/// Escapes the content of an element, and marks hidden characters.
+fn escape(text: &str, html: &mut String) {
+    let mut is_marked = false;
+    for c in text.chars() {
+        let is_hidden = !matches!(c, ' '..='~') && is_hidden(c);
+        if is_hidden != std::mem::replace(&mut is_marked, is_hidden) {
+            html.push_str(if is_hidden { "<mark>" } else { "</mark>" });
+        }
+        match c {
+            '&' => html.push_str("&amp;"),
+            '<' => html.push_str("&lt;"),
+            '>' => html.push_str("&gt;"),
+            _ if is_hidden => html.extend(c.escape_default()),
+            _ => html.push(c),
+        }
+    }
+    if is_marked {
+        html.push_str("</mark>");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::sample::select;
+
+    use super::*;
+
+    fn html(path: &str, text: &str) -> Vec<String> {
+        let lines = Highlighter::default().lines(text, Language::of(path.as_bytes(), text));
+        lines.into_iter().map(Markup::into_string).collect()
+    }
+
+    #[test]
+    fn common_languages_get_colours() {
+        let code = ["a.rs", "a.go", "a.py", "a.js", "a.ts", "a.c", "a.cpp", "A.java", "a.sh"];
+        let mut files = code.map(|path| (path, "if x")).to_vec();
+        files.extend([("a.json", "[1]"), ("Cargo.lock", "a = 1"), ("a.yml", "a: 1")]);
+        files.extend([("a.html", "<p>"), ("a.css", "a { top: 0 }"), ("a.md", "# A")]);
+        files.extend([("a.SQL", "SELECT 1"), ("run", "#!/usr/bin/env bash")]);
+        for (path, text) in files {
+            assert!(html(path, text)[0].contains("<span class="), "{path}");
+        }
+        assert_eq!(html("go", "if <x>"), ["if &lt;x&gt;"]);
+    }
+
+    #[test]
+    fn a_comment_of_several_lines_is_closed_in_each() {
+        let lines = html("a.c", "/* a\r\n\r\nb */\n");
+        assert_eq!(lines, [r#"<span class="c">/* a</span>"#, "", r#"<span class="c">b */</span>"#]);
+    }
+
+    #[test]
+    fn hidden_characters_are_marked_and_long_lines_are_cut() {
+        assert_eq!(html("a", "a\u{202e}\rb"), [r"a<mark>\u{202e}\r</mark>b"]);
+        let lines = html("a", &format!("a{}\nb", "é".repeat(9_000)));
+        assert_eq!(lines, [format!("a{}<mark>… line cut</mark>", "é".repeat(4_999)), "b".into()]);
+    }
+
+    #[test]
+    fn code_beyond_the_budget_has_no_colours() {
+        let (mut page, text) = (Highlighter::default(), "1\n".repeat(MAX_HIGHLIGHTED_BYTES / 3));
+        assert_ne!(page.lines(&text, Language::named("json"))[0].0, "1");
+        assert_eq!(page.lines(&text, Language::named("json"))[0].0, "1");
+    }
+
+    const PIECES: &[&str] = &[
+        "`", "${", "<", "[", "\"", "'", "\\", "é", "{", "$(", "/*", "#", "*", "<a ", "\n", "/",
+        "r#", "$", "}", ">", "=", ":", "-", " ", "a", "0x", "1", ".", "@", "&", "<!--", "<script>",
+        "\"\"\"", "f\"", "b'", "<<", "|", "(", ")", "]", "😀", "!", "<?", "url(", "%", "</",
+    ];
+
+    proptest::proptest! {
+        #[test]
+        fn every_language_keeps_and_escapes_any_text(pieces in vec(select(PIECES), 0..24)) {
+            let text = pieces.concat();
+            for (name, _) in LANGUAGES {
+                let without_spans = |line: Markup| {
+                    let open = |class| format!("<span class=\"{class}\">");
+                    let tags = ["k", "s", "c", "n", "f", "t"].map(open);
+                    tags.iter().fold(line.0.replace("</span>", ""), |line, tag| line.replace(tag, ""))
+                };
+                let lines = Highlighter::default().lines(&text, Some(Language(name)));
+                let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+                let lines: Vec<_> = lines.into_iter().map(without_spans).collect();
+                assert_eq!(lines, escaped.lines().collect::<Vec<_>>(), "{name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! A diff on the page of a commit or a patch.
+//!
+//! Invariant: the page says so wherever it leaves out a file or a line, since reviewers approve what they see.
+
+use aspen_api::ApiError;
+use aspen_forge::Oid;
+use aspen_forge_server::{Answer, Git};
+use maud::{Markup, html};
+use net_console::Number;
+
+use crate::code::{Highlighter, Language};
+use crate::diff::{self, File, Hunk};
+use crate::layout::notice;
+use crate::limits::{MAX_INLINE_DIFF_LINES, MAX_SHOWN_LINE_BYTES, MAX_SHOWN_LINES};
+use crate::read::{Start, is_plain_path};
+use crate::text::{count, visible};
+use crate::url::encode;
+use crate::visit::Visit;
+
+/// Gives what stands below a line of the new commit, by its path and its number.
+pub(crate) type Comments<'a> = dyn FnMut(&[u8], u32) -> Option<Markup> + 'a;
+
+/// The diff of two commits.
+pub(crate) struct Changes {
+    output: Start,
+    old: Option<Oid>,
+    new: Oid,
+    /// Whether the address asks for one file, with `?file=PATH`.
+    is_one_file: bool,
+}
+
+impl Changes {
+    pub(crate) async fn read(visit: &Visit, git: &Git, old: Option<Oid>, new: Oid) -> Answer<Self> {
+        let paths = ["file", "from"].map(|name| visit.query.bytes(name));
+        let paths = paths.iter().flatten().map(Vec::as_slice).filter(|path| is_plain_path(path));
+        let paths: Vec<_> = paths.collect();
+        let output = diff::read(git, old, new, &paths).await?;
+        Ok(Self { output, old, new, is_one_file: !paths.is_empty() })
+    }
+
+    pub(crate) fn html(&self, visit: &Visit, comments: &mut Comments<'_>) -> Markup {
+        let (files, all) = diff::parse(&self.output);
+        let is_partial = self.output.is_cut || all > files.len();
+        let sum = |lines: fn(&File<'_>) -> u64| files.iter().map(lines).sum();
+        let (mut highlighter, mut lines_left) = (Highlighter::default(), MAX_SHOWN_LINES);
+        let mut sections = Vec::new();
+        for (index, file) in files.iter().enumerate() {
+            let lines: usize = file.hunks.iter().map(|hunk| hunk.lines.len() + 1).sum();
+            let fits = file.is_whole && lines <= lines_left.min(MAX_INLINE_DIFF_LINES);
+            let shown = if fits || self.is_one_file { lines.min(lines_left) } else { 0 };
+            lines_left -= shown;
+            let table = table(file, shown, &mut highlighter, comments);
+            sections.push(self.section(
+                visit,
+                (index, file),
+                table,
+                shown < lines || !file.is_whole,
+            ));
+        }
+        html! {
+            @if self.is_one_file {
+                p.box.notice #changes { "This is only a part of the changes. " a href="?" { "Show all files" } "." }
+            } @else {
+                details.summary #changes open[(2..=12).contains(&all)] {
+                    summary {
+                        b { @if self.output.is_cut { "At least " } (count(all as u64, "changed file")) }
+                        @if !is_partial { " " (amounts(sum(|file| file.added), sum(|file| file.removed))) }
+                    }
+                    ul { @for (index, file) in files.iter().enumerate() {
+                        li { a href={ "#F" (index) } { (visible(file.path)) } " " (file_amounts(file)) }
+                    } }
+                }
+            }
+            @if is_partial {
+                p.box.notice {
+                    "This diff is too large to show in full. Fetch the commit, and run "
+                    code { @match self.old {
+                        Some(old) => (format!("git diff {old:.12} {:.12}", self.new)),
+                        None => (format!("git show {:.12}", self.new)),
+                    } }
+                }
+            }
+            @for section in sections { (section) }
+        }
+    }
+
+    fn section(
+        &self,
+        visit: &Visit,
+        (index, file): (usize, &File<'_>),
+        table: Markup,
+        is_cut: bool,
+    ) -> Markup {
+        let commit = if file.status == b'D' { self.old.unwrap_or(self.new) } else { self.new };
+        let from = file.old_path.map(|old| format!("&from={}", encode(old))).unwrap_or_default();
+        html! {
+            details.box.diff id={ "F" (index) } open {
+                summary.head {
+                    code.grow {
+                        @if let Some(old) = file.old_path { (visible(old)) " → " }
+                        b { (visible(file.path)) }
+                    }
+                    small { (status(file)) }
+                    (file_amounts(file))
+                    a href=(visit.links.at("tree", &commit.to_string(), file.path)) { "View" }
+                }
+                (table)
+                @if is_cut && self.is_one_file {
+                    (notice(html! { "The rest of this diff is too long to show." }))
+                } @else if is_cut {
+                    (notice(html! {
+                        "This diff is not shown here. "
+                        a href={ "?file=" (encode(file.path)) (from) "#changes" } { "Show it on its own page" } "."
+                    }))
+                } @else if file.is_binary {
+                    p.empty { "This file is not text." }
+                }
+            }
+        }
+    }
+}
+
+/// Stands in place of a diff that git could not make.
+pub(crate) fn failure(error: &ApiError) -> Markup {
+    html! { p.box.notice #changes { "Cannot show the diff: " (visible(&error.message)) "." } }
+}
+
+fn status(file: &File<'_>) -> String {
+    let kind = |mode| match mode {
+        "100755" => "executable",
+        "120000" => "symbolic link",
+        "160000" => "submodule",
+        _ => "file",
+    };
+    match (file.status, file.modes.map(kind)) {
+        (b'A', [_, new]) => format!("new {new}"),
+        (b'D', _) => "deleted".to_owned(),
+        (_, [old, new]) if old != new => format!("{old} → {new}"),
+        (b'R', _) => "renamed".to_owned(),
+        _ => String::new(),
+    }
+}
+
+fn amounts(added: u64, removed: u64) -> Markup {
+    html! { small.amounts {
+        @if added > 0 { span.good { "+" (Number(added)) } " " }
+        @if removed > 0 { span.bad { "−" (Number(removed)) } }
+    } }
+}
+
+fn file_amounts(file: &File<'_>) -> Markup {
+    html! { @if file.is_whole { (amounts(file.added, file.removed)) } }
+}
+
+/// The first rows of a file's diff. The header of a hunk is a row too.
+fn table(
+    file: &File<'_>,
+    mut rows: usize,
+    highlighter: &mut Highlighter,
+    comments: &mut Comments<'_>,
+) -> Markup {
+    let (language, mut bodies) = (Language::of(file.path, ""), Vec::new());
+    for hunk in &file.hunks {
+        let Some(left) = rows.checked_sub(1) else { break };
+        let lines = &hunk.lines[..hunk.lines.len().min(left)];
+        rows = left - lines.len();
+        // Each side is highlighted as one text, so that strings and comments can span lines.
+        let sides = [b'-', b'+'].map(|sign| {
+            let own = lines.iter().filter(|line| line[0] == b' ' || line[0] == sign);
+            let text: String = own.map(|line| String::from_utf8_lossy(&line[1..]) + "\n").collect();
+            highlighter.lines(&text, language)
+        });
+        bodies.push(body(hunk, lines, sides, &mut |number| comments(file.path, number)));
+    }
+    html! { @if !bodies.is_empty() { table.code { @for body in bodies { (body) } } } }
+}
+
+fn body(
+    hunk: &Hunk<'_>,
+    lines: &[&[u8]],
+    sides: [Vec<Markup>; 2],
+    comments: &mut dyn FnMut(u32) -> Option<Markup>,
+) -> Markup {
+    let [old, new] = sides;
+    let mut old = (hunk.starts[0]..=u32::MAX).zip(old);
+    let mut new = (hunk.starts[1]..=u32::MAX).zip(new);
+    let header = visible(&hunk.header[..hunk.header.len().min(MAX_SHOWN_LINE_BYTES)]);
+    html! { tbody {
+        tr.hunk { th {} th {} td { (header) } }
+        @for line in lines {
+            @let (class, old, new) = match line[0] {
+                b'-' => (Some("removed"), old.next(), None),
+                b'+' => (Some("added"), None, new.next()),
+                b' ' => (None, old.next(), new.next()),
+                _ => (Some("hunk"), None, None),
+            };
+            tr class=[class] {
+                @for side in [&old, &new] { th { @if let Some((number, _)) = side { (number) } } }
+                td { @match new.as_ref().or(old.as_ref()) {
+                    Some((_, code)) => (code),
+                    None => "No newline at the end of the file",
+                } }
+            }
+            @if let Some(comments) = new.and_then(|(number, _)| comments(number)) {
+                tr.thread { td colspan="3" { (comments) } }
+            }
+        }
+    } }
+}

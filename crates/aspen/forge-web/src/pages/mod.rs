@@ -1,0 +1,12 @@
+//! The pages. Each reads what it needs, and then writes its HTML on another thread.
+
+mod changes;
+pub(crate) mod files;
+pub(crate) mod history;
+pub(crate) mod job;
+pub(crate) mod raw;
+pub(crate) mod refs;
+pub(crate) mod repos;
+pub(crate) mod review;
+pub(crate) mod reviews;
+pub(crate) mod runs;

@@ -1,0 +1,74 @@
+//! The list of repositories.
+
+use aspen_forge::Repo;
+use aspen_forge::requests::ListRepos;
+use aspen_forge_server::{Answer, Person};
+use axum::response::Response;
+use maud::{Markup, html};
+
+use crate::layout::{commands, document, pager};
+use crate::text::{visible, when};
+use crate::url::{Links, Query};
+use crate::visit::{Pages, not_found};
+
+/// The repositories that a person may read: all, or those of one team.
+pub(crate) async fn list(
+    pages: &Pages,
+    person: &Person,
+    team: Option<&str>,
+    query: &Query,
+    origin: String,
+) -> Answer<Response> {
+    let example = format!("{}/app", team.unwrap_or("team"));
+    example.parse::<aspen_forge::RepoName>().map_err(|_| not_found("there is no such team"))?;
+    let (team, after) = (team.map(str::to_owned), query.get("after"));
+    let prefix = team.as_ref().map(|team| format!("{team}/")).unwrap_or_default();
+    let list = pages.forge.repos(person, &ListRepos { prefix, after }).await?;
+    let now_ms = pages.forge.site.member.wall_ms();
+    let write = move || {
+        let main = html! {
+            @if list.repos.is_empty() {
+                div.blank {
+                    h1 { "No repositories yet" }
+                    p { "This page lists the repositories that you may read. To create one:" }
+                    (commands(&[
+                        format!("aspen-cli repo create {example}"),
+                        "aspen-cli repo login".to_owned(),
+                        format!("git push {origin}/git/{example}.git main"),
+                    ]))
+                }
+            } @else {
+                h1 { (team.as_deref().unwrap_or("Repositories")) }
+                ul.box.rows { @for repo in &list.repos { (row(repo, now_ms)) } }
+            }
+            (pager(None, list.after.map(|name| format!("?after={name}"))))
+        };
+        let trail = html! { @if let Some(team) = &team { i { "/" } b { (team) } } };
+        document(team.as_deref().unwrap_or("Repositories"), trail, html! {}, main)
+    };
+    pages.render(write).await
+}
+
+fn row(repo: &Repo, now_ms: u64) -> Markup {
+    let links = Links::of(&repo.name);
+    let reviews = [("issues", "issue", repo.open_issues), ("patches", "patch", repo.open_patches)];
+    html! {
+        li {
+            div {
+                a.title href=(links.home()) { (repo.name) }
+                @if !repo.settings.description.is_empty() { p { (visible(&repo.settings.description)) } }
+                small {
+                    @match repo.pushed_ms {
+                        Some(time) => { "Pushed " (when(time, now_ms)) " · " (net_console::size(repo.bytes)) }
+                        None => "Empty",
+                    }
+                }
+            }
+            small.side {
+                @for (page, one, open) in reviews {
+                    @if open > 0 { a href=(links.page(page)) { (open) " " (if open == 1 { one } else { page }) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! One issue or patch: its timeline and, for a patch, its commits and its diff with the comments on lines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_forge::{Action, Entry, Holder, Line, Patch, Review, ReviewKind, State, Summary};
+use aspen_forge_server::Answer;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::changes::{Changes, failure};
+use super::history::{self, id};
+use super::reviews::badge;
+use super::runs;
+use crate::layout::{Tab, commands};
+use crate::limits::{MAX_SHOWN_PATCH_COMMITS, MAX_SHOWN_PATCH_RUNS};
+use crate::markdown::{Markdown, Style};
+use crate::read::{self, Log, is_plain_path};
+use crate::text::{count, visible, when};
+use crate::visit::{Visit, not_found};
+
+pub(crate) async fn issue(visit: Visit, number: u64) -> Answer<Response> {
+    let review = visit.forge().review(&visit.repo, ReviewKind::Issue, number).await?;
+    let write = move |visit: &Visit| {
+        let branch = visit.repo.settings.default_branch.as_str();
+        let mut talk = Talk::new(visit, &review, branch);
+        let main = html! { (heading(visit, &review.summary)) (talk.timeline()) (actions(visit, &review.summary)) };
+        visit.frame(Tab::Issues, &format!("{} #{number}", review.summary.title), main)
+    };
+    visit.render(write).await
+}
+
+pub(crate) async fn patch(mut visit: Visit, number: u64) -> Answer<Response> {
+    let review = visit.forge().review(&visit.repo, ReviewKind::Patch, number).await?;
+    let patch = review.summary.patch.clone().ok_or_else(|| not_found("there is no such patch"))?;
+    // Opened after the patch was read, so that the cache has the patch's head.
+    let open = visit.open().await?;
+    let work = async {
+        let Some(start) = open.fork_point(&patch).await? else { return Ok(None) };
+        let log = Log { without: Some(start), ..Log::of(patch.head, MAX_SHOWN_PATCH_COMMITS) };
+        let changes = Changes::read(&visit, &open.git, Some(start), patch.head);
+        tokio::try_join!(read::log(&open.git, log), changes).map(Some)
+    };
+    // The talk about a patch stays readable if git or the pipelines fail.
+    let (work, runs) =
+        tokio::join!(work, runs::newest(&visit, Some(number), None, MAX_SHOWN_PATCH_RUNS));
+    let write = move |visit: &Visit| {
+        let head = patch.head.to_string();
+        let mut talk = Talk::new(visit, &review, &head);
+        let work = html! {
+            @match &work {
+                Ok(Some(((commits, has_more), changes))) => {
+                    h2 #commits { @if *has_more { "The newest " } (count(commits.len() as u64, "commit")) }
+                    @if !commits.is_empty() { (history::rows(visit, commits)) }
+                    (changes.html(visit, &mut |path, line| talk.thread(path, line)))
+                }
+                Ok(None) => p.box.notice #changes {
+                    "There is no diff: the branch " code { (visible(patch.base.as_str())) }
+                    " is gone, or shares no history with this patch."
+                },
+                Err(error) => (failure(error)),
+            }
+        };
+        let main = html! {
+            (heading(visit, &review.summary))
+            (talk.timeline())
+            @if review.summary.state == State::Open { (approvals(visit, &review.summary, &patch)) }
+            @match &runs {
+                Ok(list) if list.runs.is_empty() => {}
+                Ok(list) => { h2 { "Runs" } (runs::rows(visit, &list.runs)) }
+                Err(error) => p.box.notice { "Cannot list the runs: " (error.message) "." },
+            }
+            (work)
+            (actions(visit, &review.summary))
+        };
+        visit.frame(Tab::Patches, &format!("{} #{number}", review.summary.title), main)
+    };
+    visit.render(write).await
+}
+
+fn heading(visit: &Visit, review: &Summary) -> Markup {
+    html! {
+        h1 { (visible(&review.title)) " " span.soft { "#" (review.number) } }
+        p.bar {
+            (badge(review.state))
+            span.grow.soft {
+                b { (review.author) } " opened this " (review.kind().name()) " " (when(review.created_ms, visit.now_ms))
+                @if let Some(patch) = &review.patch {
+                    " · " code.ref { (visible(patch.branch.as_str())) }
+                    " → " code.ref { (visible(patch.base.as_str())) }
+                }
+            }
+            @if review.patch.is_some() { a.button href="#changes" { "Go to the diff" } }
+        }
+    }
+}
+
+fn approvals(visit: &Visit, review: &Summary, patch: &Patch) -> Markup {
+    let settings = &visit.repo.settings;
+    let needed = if settings.is_protected(&patch.base) { settings.required_approvals } else { 0 };
+    let missing = usize::from(needed).saturating_sub(review.independent_approvals());
+    let names: Vec<_> = patch.approvals.iter().map(Holder::as_str).collect();
+    html! {
+        p.box.verdict {
+            @if names.is_empty() { "Commit " (id(visit, patch.head)) " has no approvals." }
+            @else { b.good { "✓ " (names.join(", ")) } " approved commit " (id(visit, patch.head)) "." }
+            @if missing > 0 {
+                " " span.warn { "A merge needs " (count(missing as u64, "more approval")) " from other people." }
+            }
+        }
+    }
+}
+
+/// The commands that change a review. Those of a patch name the commit that the page shows.
+fn actions(visit: &Visit, review: &Summary) -> Markup {
+    let (kind, repo, number) = (review.kind().name(), &visit.repo.name, review.number);
+    let command =
+        |verb: &str, rest: &str| format!("aspen-cli {kind} {verb} {number}{rest} --repo {repo}");
+    let mut lines = vec![command("comment", " 'Text'")];
+    match (review.state, &review.patch) {
+        (State::Open, Some(patch)) => {
+            let commit = format!(" --commit {:.12}", patch.head);
+            lines.extend([
+                command("checkout", ""),
+                command("approve", &commit),
+                command("merge", &commit),
+            ]);
+        }
+        (State::Open, None) => lines.push(command("close", "")),
+        (State::Closed, _) => lines.push(command("reopen", "")),
+        (State::Merged, _) => {}
+    }
+    html! { h2 { "Reply from a terminal" } (commands(&lines)) }
+}
+
+/// The comments and events of a review. Each comment is shown once: in the diff if its line is there.
+struct Talk<'a> {
+    visit: &'a Visit,
+    review: &'a Review,
+    markdown: Markdown<'a>,
+    /// The comments on each line of the patch's head, with their places in the timeline.
+    threads: BTreeMap<(Vec<u8>, u32), Vec<(usize, &'a Entry, &'a str)>>,
+    in_diff: BTreeSet<usize>,
+}
+
+impl<'a> Talk<'a> {
+    /// Relative links of comments start at `revision`.
+    fn new(visit: &'a Visit, review: &'a Review, revision: &'a str) -> Self {
+        let head = review.summary.patch.as_ref().map(|patch| patch.head);
+        let mut threads = BTreeMap::<_, Vec<_>>::new();
+        for (index, entry) in review.timeline.iter().enumerate() {
+            if let Action::Comment { text, line: Some(line) } = &entry.action
+                && Some(line.commit) == head
+            {
+                let place = (line.path.clone().into_bytes(), line.number);
+                threads.entry(place).or_default().push((index, entry, text.as_str()));
+            }
+        }
+        let markdown = Markdown::new(&visit.links, revision, b"", Style::Comment);
+        Self { visit, review, markdown, threads, in_diff: BTreeSet::new() }
+    }
+
+    fn thread(&mut self, path: &[u8], line: u32) -> Option<Markup> {
+        let thread = self.threads.remove(&(path.to_vec(), line))?;
+        self.in_diff.extend(thread.iter().map(|(index, ..)| index));
+        Some(
+            html! { @for (index, entry, text) in thread { (self.comment(index, entry, text, None)) } },
+        )
+    }
+
+    fn comment(&mut self, index: usize, entry: &Entry, text: &str, line: Option<&Line>) -> Markup {
+        let (visit, head) = (self.visit, self.review.summary.patch.as_ref().map(|own| own.head));
+        html! {
+            article.box.comment id={ "C" (index) } {
+                div.head {
+                    b { (entry.author) }
+                    small.grow { a href={ "#C" (index) } { (when(entry.time_ms, visit.now_ms)) } }
+                    @if let Some(Line { commit, path, number }) = line {
+                        @let file = visit.links.at("tree", &commit.to_string(), path.as_bytes());
+                        @let link = is_plain_path(path.as_bytes()).then(|| format!("{file}?source=1#L{number}"));
+                        a href=[link] { code { (visible(path)) ":" (number) } }
+                        @if Some(*commit) != head { span.label { "outdated" } }
+                    }
+                }
+                (self.markdown.render(text))
+            }
+        }
+    }
+
+    /// Call it after the diff is written.
+    fn timeline(&mut self) -> Markup {
+        let (visit, Review { summary, text, timeline, .. }) = (self.visit, self.review);
+        html! {
+            div.timeline {
+                @if !text.trim().is_empty() {
+                    article.box.comment {
+                        div.head { b { (summary.author) } small { (when(summary.created_ms, visit.now_ms)) } }
+                        (self.markdown.render(text))
+                    }
+                }
+                @for (index, entry) in timeline.iter().enumerate() {
+                    @match &entry.action {
+                        Action::Comment { text, line } if !self.in_diff.contains(&index) => {
+                            (self.comment(index, entry, text, line.as_ref()))
+                        }
+                        action => p.event {
+                            b { (entry.author) } " " (event(visit, index, action))
+                            " " (when(entry.time_ms, visit.now_ms))
+                        },
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn event(visit: &Visit, index: usize, action: &Action) -> Markup {
+    html! {
+        @match action {
+            Action::Comment { line, .. } => {
+                "commented"
+                @if let Some(line) = line { " on " a href={ "#C" (index) } { (visible(&line.path)) ":" (line.number) } }
+            }
+            Action::Revise { head } => { "pushed " (id(visit, *head)) }
+            Action::Approve { head } => { span.good { "approved" } " " (id(visit, *head)) }
+            Action::Merge { strategy, commit, .. } => {
+                "merged this as " (id(visit, *commit)) " (" (strategy.name()) ")"
+            }
+            Action::Close {} => "closed this",
+            Action::Reopen {} => "reopened this",
+            Action::OpenIssue { .. } | Action::OpenPatch { .. } => "opened this",
+        }
+    }
+}

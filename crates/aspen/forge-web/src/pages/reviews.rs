@@ -1,0 +1,90 @@
+//! The lists of issues and patches.
+
+use aspen_forge::requests::ListReviews;
+use aspen_forge::{ReviewKind, State, Summary};
+use aspen_forge_server::Answer;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use crate::layout::{Tab, commands, pager};
+use crate::limits::ROWS_PER_PAGE;
+use crate::text::{count, visible, when};
+use crate::visit::Visit;
+
+const FILTERS: [(&str, &str, Option<State>); 4] = [
+    ("open", "Open", Some(State::Open)),
+    ("merged", "Merged", Some(State::Merged)),
+    ("closed", "Closed", Some(State::Closed)),
+    ("all", "All", None),
+];
+
+pub(crate) async fn issues(visit: Visit) -> Answer<Response> {
+    let how = format!("aspen-cli issue create 'Title' --repo {}", visit.repo.name);
+    list(visit, ReviewKind::Issue, (Tab::Issues, "Issues"), how).await
+}
+
+pub(crate) async fn patches(visit: Visit) -> Answer<Response> {
+    let how = "git push -o patch='Title' origin BRANCH".to_owned();
+    list(visit, ReviewKind::Patch, (Tab::Patches, "Patches"), how).await
+}
+
+/// `how` is the command that opens a review.
+async fn list(
+    visit: Visit,
+    kind: ReviewKind,
+    (tab, title): (Tab, &'static str),
+    how: String,
+) -> Answer<Response> {
+    let wanted = visit.query.get::<String>("state").unwrap_or_default();
+    let (filter, _, state) = FILTERS.into_iter().find(|own| own.0 == wanted).unwrap_or(FILTERS[0]);
+    let (repo, before) = (visit.repo.name.clone(), visit.query.get("before"));
+    let request = ListReviews { repo, kind, state, before, limit: ROWS_PER_PAGE as u32 };
+    let list = visit.forge().reviews(&visit.repo, &request).await?;
+    let write = move |visit: &Visit| {
+        let page = title.to_lowercase();
+        let main = html! {
+            nav.bar.filter {
+                @for (word, name, state) in FILTERS {
+                    @if kind == ReviewKind::Patch || state != Some(State::Merged) {
+                        a href={ "?state=" (word) } aria-current=[(word == filter).then_some("page")] { (name) }
+                    }
+                }
+            }
+            ul.box.rows {
+                @for review in &list.reviews { (row(visit, &page, review)) }
+                @if list.reviews.is_empty() { li.empty { "No " @if state.is_some() { (filter) " " } (page) "." } }
+            }
+            (pager(None, list.before.map(|before| format!("?state={filter}&before={before}"))))
+            h2 { "Open a new " (kind.name()) }
+            (commands(&[how]))
+        };
+        visit.frame(tab, title, main)
+    };
+    visit.render(write).await
+}
+
+pub(crate) fn badge(state: State) -> Markup {
+    html! { span class={ "badge " (state.name()) } { (state.name()) } }
+}
+
+fn row(visit: &Visit, page: &str, review: &Summary) -> Markup {
+    let approvals = review.independent_approvals() as u64;
+    html! {
+        li {
+            (badge(review.state))
+            div {
+                a.title href=(visit.links.page(format_args!("{page}/{}", review.number))) { (visible(&review.title)) }
+                small {
+                    "#" (review.number) " · " (review.author) " opened it " (when(review.created_ms, visit.now_ms))
+                    @if let Some(patch) = &review.patch {
+                        " · " (visible(patch.branch.as_str())) " → " (visible(patch.base.as_str()))
+                    }
+                }
+            }
+            small.side {
+                @if approvals > 0 { span.good { (count(approvals, "approval")) } }
+                @if review.comment_count > 0 { span { (count(review.comment_count, "comment")) } }
+            }
+        }
+    }
+}

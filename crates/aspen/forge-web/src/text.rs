@@ -1,0 +1,99 @@
+//! Names, dates and amounts as people read them.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+use jiff::Timestamp;
+use maud::{Markup, html};
+use net_console::Number;
+
+/// Whether a character is invisible, or changes the direction of the text around it ("Trojan Source").
+pub(crate) fn is_hidden(c: char) -> bool {
+    let turns = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}');
+    turns || matches!(c, '\u{200b}' | '\u{2060}'..='\u{206f}') || c.is_control() && c != '\t'
+}
+
+/// One line of text. Hidden characters and invalid UTF-8 are shown by their numbers.
+pub(crate) fn visible(bytes: impl AsRef<[u8]>) -> String {
+    let mut text = String::new();
+    for chunk in bytes.as_ref().utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match is_hidden(c) {
+                true => text.extend(c.escape_default()),
+                false => text.push(c),
+            }
+        }
+        for byte in chunk.invalid() {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "\\x{byte:02x}");
+        }
+    }
+    text
+}
+
+/// The same for a text of several lines.
+pub(crate) fn visible_lines(text: &str) -> String {
+    text.lines().map(visible).collect::<Vec<_>>().join("\n")
+}
+
+/// A word of a shell command.
+pub(crate) fn shell_word(word: &str) -> Cow<'_, str> {
+    match word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        true => word.into(),
+        false => format!("'{}'", visible(word).replace('\'', "'\\''")).into(),
+    }
+}
+
+/// Such as `1 file` or `2,000 files`.
+pub(crate) fn count(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", Number(count), if count == 1 { "" } else { "s" })
+}
+
+/// Such as `3 days ago`, or the date after a month. The tooltip has the exact time.
+pub(crate) fn when(time_ms: u64, now_ms: u64) -> Markup {
+    let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    let Some(time) = time else { return html! { "at an invalid date" } };
+    let ago = |amount, unit| format!("{} ago", count(amount, unit));
+    // Clocks differ a little.
+    let text = match (now_ms + 60_000).checked_sub(time_ms).map(|ms| ms / 60_000) {
+        Some(0..2) => "just now".to_owned(),
+        Some(minutes @ 2..=60) => ago(minutes - 1, "minute"),
+        Some(minutes @ 61..=1_440) => ago((minutes - 1) / 60, "hour"),
+        Some(minutes @ 1_441..=43_200) => ago((minutes - 1) / 1_440, "day"),
+        _ => time.strftime("on %-d %b %Y").to_string(),
+    };
+    html! { time datetime=(time) title=(time.strftime("%Y-%m-%d %H:%M:%S UTC")) { (text) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hidden_characters_and_invalid_bytes_are_shown() {
+        assert_eq!(visible(b"a\nb\xff\x1b"), r"a\nb\xff\u{1b}");
+        assert_eq!(visible("é\u{202e}txt.exe\t"), "é\\u{202e}txt.exe\t");
+    }
+
+    #[test]
+    fn words_of_commands_are_quoted() {
+        assert_eq!(shell_word("release/1.0"), "release/1.0");
+        assert_eq!(shell_word("a';$(id)"), r"'a'\'';$(id)'");
+    }
+
+    #[test]
+    fn dates_are_relative_for_a_month() {
+        let now = 1_700_000_000_000;
+        for (time, text) in [
+            (now + 5_000, ">just now<"),
+            (now - 60_000, ">1 minute ago<"),
+            (now - 7_200_000, ">2 hours ago<"),
+            (now - 86_400_000, ">1 day ago<"),
+            (0, ">on 1 Jan 1970<"),
+            (now + 86_400_000, ">on 15 Nov 2023<"),
+            (u64::MAX, "invalid date"),
+        ] {
+            assert!(when(time, now).0.contains(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! A request for a page of a repository, from a person who may read it.
+//!
+//! Invariant: rights are checked before anything is read, so a refusal does not tell whether a repository
+//! exists.
+
+use std::sync::Arc;
+
+use aspen_api::{ApiError, ErrorCode};
+use aspen_forge::{Repo, RepoName, Role};
+use aspen_forge_server::{Answer, Forge, OpenRepo, Person};
+use axum::response::{Html, IntoResponse, Response};
+use maud::Markup;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::limits::{
+    MAX_ARTIFACT_DOWNLOADS, MAX_LIVE_LOGS, MAX_PAGE_RENDERERS, MAX_PAGES_AT_ONCE, PAGE_QUEUE_TIME,
+};
+use crate::url::{Links, Query};
+
+/// What all requests share.
+pub(crate) struct Pages {
+    pub(crate) forge: Arc<Forge>,
+    builders: Arc<Semaphore>,
+    renderers: Arc<Semaphore>,
+    logs: Arc<Semaphore>,
+    artifacts: Arc<Semaphore>,
+}
+
+impl Pages {
+    pub(crate) fn new(forge: Arc<Forge>) -> Self {
+        let turns = |count| Arc::new(Semaphore::new(count));
+        Self {
+            forge,
+            builders: turns(MAX_PAGES_AT_ONCE),
+            renderers: turns(MAX_PAGE_RENDERERS),
+            logs: turns(MAX_LIVE_LOGS),
+            artifacts: turns(MAX_ARTIFACT_DOWNLOADS),
+        }
+    }
+
+    /// The right to send a log. Others may keep theirs for long, so this does not wait.
+    pub(crate) fn log_turn(&self) -> Answer<OwnedSemaphorePermit> {
+        self.logs.clone().try_acquire_owned().map_err(|_| busy())
+    }
+
+    /// The same for an artifact.
+    pub(crate) fn artifact_turn(&self) -> Answer<OwnedSemaphorePermit> {
+        self.artifacts.clone().try_acquire_owned().map_err(|_| busy())
+    }
+
+    /// Does work on a thread that may be busy for long.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Answer<T> {
+        let turn = turn(&self.renderers).await?;
+        let done = tokio::task::spawn_blocking(move || {
+            // The thread has the turn, since it continues if the browser leaves.
+            let _turn = turn;
+            work()
+        });
+        done.await
+            .map_err(|_| ApiError::new(ErrorCode::InternalError, "the node cannot write this page"))
+    }
+
+    /// Writes a page on such a thread.
+    pub(crate) async fn render(
+        &self,
+        write: impl FnOnce() -> Markup + Send + 'static,
+    ) -> Answer<Response> {
+        Ok(Html(self.compute(write).await?.into_string()).into_response())
+    }
+}
+
+async fn turn(turns: &Arc<Semaphore>) -> Answer<OwnedSemaphorePermit> {
+    let turn = timeout(PAGE_QUEUE_TIME, turns.clone().acquire_owned()).await;
+    turn.ok().and_then(Result::ok).ok_or_else(busy)
+}
+
+fn busy() -> ApiError {
+    let text = "this node is busy with other pages; try again, or use another member";
+    ApiError::new(ErrorCode::AtCapacity, text)
+}
+
+pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, text)
+}
+
+/// A request whose sender may read the repository.
+pub(crate) struct Visit {
+    pub(crate) pages: Arc<Pages>,
+    pub(crate) repo: Repo,
+    pub(crate) links: Links,
+    pub(crate) query: Query,
+    /// The node as the browser names it, such as `http://127.0.0.1:7080`.
+    origin: String,
+    pub(crate) now_ms: u64,
+    turn: Option<OwnedSemaphorePermit>,
+}
+
+impl Visit {
+    /// Checks the rights of a person, and reads the repository.
+    pub(crate) async fn admit(
+        pages: Arc<Pages>,
+        person: &Person,
+        team: &str,
+        name: &str,
+        query: Query,
+        origin: String,
+    ) -> Answer<Self> {
+        let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
+        let name = name.parse::<RepoName>().map_err(|error| not_found(error.to_string()))?;
+        person.ensure(Role::Read, &name)?;
+        Ok(Self {
+            repo: pages.forge.repo(&name).await?,
+            links: Links::of(&name),
+            query,
+            origin,
+            now_ms: pages.forge.site.member.wall_ms(),
+            turn: Some(turn(&pages.builders).await?),
+            pages,
+        })
+    }
+
+    pub(crate) fn forge(&self) -> &Arc<Forge> {
+        &self.pages.forge
+    }
+
+    /// Brings the node's cache of the repository up to date. That can take minutes, so other pages get the
+    /// turn.
+    pub(crate) async fn open(&mut self) -> Answer<OpenRepo> {
+        self.turn = None;
+        let open = self.pages.forge.open(&self.repo.name).await?;
+        if open.repo.id != self.repo.id {
+            return Err(not_found(format!("{} was just removed", self.repo.name)));
+        }
+        (self.repo, self.turn) = (open.repo.clone(), Some(turn(&self.pages.builders).await?));
+        Ok(open)
+    }
+
+    /// See [`Pages::render`].
+    pub(crate) async fn render(
+        self,
+        write: impl FnOnce(&Self) -> Markup + Send + 'static,
+    ) -> Answer<Response> {
+        self.pages.clone().render(move || write(&self)).await
+    }
+
+    /// The address that git clones.
+    pub(crate) fn clone_url(&self) -> String {
+        format!("{}/git/{}.git", self.origin, self.repo.name)
+    }
+}

@@ -1,0 +1,113 @@
+//! The numbers and bytes of all requests and stored records, which never change.
+
+use aspen_api::codec::Wire;
+use aspen_api::{Request, RequestVisitor};
+use aspen_forge::requests::{
+    ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, GetPatchDiff, GetRepo, GetReview,
+    IssueToken, ListRepos, ListReviews, ListTokens, NewSettings, OpenGit, OpenIssue, OpenPatch,
+    Place, RemoveRepo, RevokeTokens, Step, WhoAmI,
+};
+use aspen_forge::{Action, Branch, Line, Oid, RepoName, Review, ReviewKind, State, Strategy};
+use data_encoding::HEXLOWER;
+
+use crate::fold::opening;
+
+fn hex(value: &impl Wire) -> String {
+    HEXLOWER.encode(&value.to_bytes())
+}
+
+fn line<R: Request>(request: &R) -> String {
+    format!("{} {} {}", R::NUMBER, R::NAME, hex(request)).trim_end().to_owned()
+}
+
+fn requests() -> Vec<String> {
+    let repo = || "a/b".parse::<RepoName>().unwrap();
+    let branch = |name: &str| name.parse::<Branch>().unwrap();
+    let (kind, number, title, text) = (ReviewKind::Patch, 9, || "t".to_owned(), || "x".to_owned());
+    let settings = NewSettings {
+        description: Some(text()),
+        default_branch: Some(branch("m")),
+        protect: vec![branch("p")],
+        unprotect: vec![branch("u")],
+        required_approvals: Some(2),
+    };
+    let capabilities = vec!["repo-write:a/".parse().unwrap()];
+    vec![
+        line(&CreateRepo { name: repo(), settings }),
+        line(&ConfigureRepo { name: repo(), settings: NewSettings::default() }),
+        line(&RemoveRepo { name: repo() }),
+        line(&GetRepo { name: repo() }),
+        line(&ListRepos { prefix: text(), after: Some(repo()) }),
+        line(&OpenIssue { repo: repo(), title: title(), text: text() }),
+        line(&OpenPatch {
+            repo: repo(),
+            title: title(),
+            text: text(),
+            branch: branch("f"),
+            base: Some(branch("m")),
+        }),
+        line(&ChangeReview { repo: repo(), kind, number, step: Step::Close {} }),
+        line(&GetReview { repo: repo(), kind, number }),
+        line(&ListReviews {
+            repo: repo(),
+            kind,
+            state: Some(State::Merged),
+            before: Some(4),
+            limit: 5,
+        }),
+        line(&GetPatchDiff { repo: repo(), number }),
+        line(&IssueToken { holder: text(), capabilities, ttl_seconds: 60 }),
+        line(&WhoAmI {}),
+        line(&OpenGit { repo: repo(), is_push: true }),
+        line(&ClearRepo { name: repo() }),
+        line(&ListTokens {}),
+        line(&RevokeTokens { holder: text(), id: Some(title()) }),
+    ]
+}
+
+fn records() -> Vec<String> {
+    let (text, head) = (|| "x".to_owned(), Oid([1; 20]));
+    let (strategy, commit) = (Strategy::Squash, Some("c".to_owned()));
+    let steps = vec![
+        Step::Comment { text: text(), place: Some(Place { path: "p".to_owned(), line: 3 }) },
+        Step::Reopen {},
+        Step::Approve { commit: commit.clone() },
+        Step::Merge { strategy, commit, message: Some(text()), should_delete_branch: true },
+    ];
+    let actions = vec![
+        Action::OpenIssue { title: "t".to_owned(), text: text() },
+        Action::Comment {
+            text: text(),
+            line: Some(Line { commit: head, path: "p".to_owned(), number: 3 }),
+        },
+        Action::Revise { head },
+        Action::Approve { head },
+        Action::Close {},
+        Action::Reopen {},
+        Action::Merge { strategy, head, onto: Oid([2; 20]), commit: Oid([3; 20]) },
+    ];
+    let first = opening();
+    let review = Review::open(&first.change).unwrap();
+    let mut lines = vec![format!("change {}", hex(&first)), format!("review {}", hex(&review))];
+    lines.extend(steps.iter().map(|step| format!("step {}", hex(step))));
+    lines.extend(actions.iter().map(|action| format!("action {}", hex(action))));
+    lines
+}
+
+/// The number of declared requests.
+struct Declared(usize);
+
+impl RequestVisitor for Declared {
+    fn visit<R: Request>(&mut self) {
+        self.0 += 1;
+    }
+}
+
+#[test]
+fn requests_and_records_are_pinned() {
+    let found = [requests(), records()].concat().join("\n");
+    assert!(found == include_str!("requests.txt").trim_end(), "\n{found}\n");
+    let mut declared = Declared(0);
+    aspen_forge::requests::each_request(&mut declared);
+    assert_eq!(declared.0, requests().len(), "a request is not pinned");
+}

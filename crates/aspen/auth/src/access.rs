@@ -31,9 +31,9 @@ impl Grant {
         self.0.iter().any(|own| own.allows_repo(role, repo))
     }
 
-    /// Whether it allows jobs that run commands.
-    pub fn allows_commands(&self) -> bool {
-        self.0.iter().any(|own| own.contains(&Capability::Shell {}))
+    /// Whether it lets pipelines run commands.
+    pub fn allows_pipelines(&self) -> bool {
+        self.0.iter().any(|own| own.contains(&Capability::Pipelines {}))
     }
 
     /// The policies of the secrets system that hold for it.

@@ -23,7 +23,8 @@ numbers! {
 aspen_api::choice! {
     /// One thing that a token allows. Text: `read:PREFIX`, `write:PREFIX`, `delete:PREFIX`, `full:PREFIX`,
     /// `log-read:PREFIX`, `log-write:PREFIX`, `log-full:PREFIX`, `daemon:PREFIX`, `policy:NAME`, `job:PREFIX`,
-    /// `worker:PREFIX`, `shell`, `repo-read:NAME`, `repo-write:NAME`, `repo-admin:NAME`, `admin`, `delegate`.
+    /// `worker:PREFIX`, `shell`, `repo-read:NAME`, `repo-write:NAME`, `repo-admin:NAME`, `pipelines`, `admin`,
+    /// `delegate`.
     ///
     /// A prefix names the keys that start with it, but none under a reserved prefix of the cluster:
     /// those need [`Capability::ClusterAdmin`]. Logs, daemons and jobs have prefixes of their own.
@@ -96,6 +97,8 @@ aspen_api::choice! {
             /// One repository, such as `team/app`; all of a team, such as `team/`; or all, if it is empty.
             scope: String [MAX_REPO_NAME_BYTES],
         } = 16,
+        /// Has pipelines run the commands of the repositories that the holder may write. `shell` includes it.
+        Pipelines {} = 17,
     }
 }
 
@@ -117,6 +120,7 @@ impl Capability {
             | Self::Job { .. }
             | Self::Worker { .. }
             | Self::Repo { .. }
+            | Self::Pipelines {}
             | Self::Shell {} => None,
         }
     }
@@ -134,6 +138,7 @@ impl Capability {
             | Self::Job { .. }
             | Self::Worker { .. }
             | Self::Repo { .. }
+            | Self::Pipelines {}
             | Self::Shell {} => return None,
             Self::Full { prefix } => (prefix, action),
             Self::Read { prefix } => (prefix, Action::Read),
@@ -209,6 +214,9 @@ impl Capability {
             Self::LogWrite { prefix } => self.allows_logs(Action::Write, prefix),
             Self::LogFull { prefix } => self.allows_logs(Action::Delete, prefix),
             Self::Daemon { prefix } => self.allows_daemons(prefix),
+            Self::Pipelines {} => {
+                matches!(self, Self::ClusterAdmin {} | Self::Shell {} | Self::Pipelines {})
+            }
             Self::Repo { role, scope } => self.allows_repo(*role, scope),
             Self::Policy { .. } | Self::Shell {} => *self == Self::ClusterAdmin {} || self == other,
             Self::Job { prefix } => match self {
@@ -239,6 +247,7 @@ impl fmt::Display for Capability {
             Self::Job { prefix } => write!(f, "job:{prefix}"),
             Self::Worker { prefix } => write!(f, "worker:{prefix}"),
             Self::Shell {} => f.write_str("shell"),
+            Self::Pipelines {} => f.write_str("pipelines"),
             Self::Repo { role, scope } => write!(f, "repo-{}:{scope}", role.name()),
             Self::ClusterAdmin {} => f.write_str("admin"),
             Self::Delegate {} => f.write_str("delegate"),
@@ -252,7 +261,7 @@ impl fmt::Display for Capability {
     "no capability: {0:?}; for keys, write read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX; for logs, \
      log-read:PREFIX, log-write:PREFIX or log-full:PREFIX; for daemons, daemon:PREFIX; for secrets, \
      policy:NAME; for jobs, job:PREFIX, worker:PREFIX or shell; for repositories, repo-read:NAME, \
-     repo-write:NAME or repo-admin:NAME; or admin or delegate"
+     repo-write:NAME, repo-admin:NAME or pipelines; or admin or delegate"
 )]
 pub struct CapabilityError(String);
 
@@ -272,6 +281,7 @@ impl FromStr for Capability {
             ("admin", _) => Ok(Self::ClusterAdmin {}),
             ("delegate", _) => Ok(Self::Delegate {}),
             ("shell", _) => Ok(Self::Shell {}),
+            ("pipelines", _) => Ok(Self::Pipelines {}),
             (_, Some(("policy", Ok(name)))) => match name.as_text() {
                 Some(name) if (1..=MAX_POLICY_NAME_BYTES).contains(&name.len()) => {
                     Ok(Self::Policy { name: name.to_owned() })

@@ -62,7 +62,7 @@ impl Pipelines {
         let commit = run.commit.to_string();
         let send = async move {
             let archive = git.call(["-c", "tar.umask=0022", "archive", "--format=tar", &commit]);
-            let (mut output, mut bytes) = (pin!(archive.stream().await?), 0);
+            let (mut output, mut bytes) = (pin!(archive.stream("all pipelines").await?), 0);
             let failed = |error| unavailable(format!("git archive failed: {error}"));
             while let Some(piece) = output.try_next().await.map_err(failed)? {
                 bytes += piece.len() as u64;

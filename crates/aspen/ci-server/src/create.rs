@@ -49,7 +49,7 @@ impl NewRun {
         if !self.may_run_commands {
             let approve = if self.patch.is_some() { "approve the patch, or " } else { "" };
             let note = format!(
-                "{} may not run commands. Someone with the capability shell must {approve}start the run with: {rerun}",
+                "{} may not run commands. Someone with the capability pipelines must {approve}start the run with: {rerun}",
                 self.actor
             );
             return Some((RunStatus::Blocked, note));

@@ -57,7 +57,12 @@ impl Pipelines {
         let is_understood = parsed.is_some();
         let blank =
             || Pipeline { jobs: vec![JobSpec::default(); run.jobs.len()], ..Pipeline::default() };
-        let pipeline = parsed.unwrap_or_else(blank);
+        let mut pipeline = parsed.unwrap_or_else(blank);
+        for job in
+            pipeline.jobs.iter_mut().filter(|job| job.has_trusted_pool() && !run.summary.is_trusted)
+        {
+            job.pool = None;
+        }
         Ok(Some(Driver { node: self.clone(), pipeline, is_understood, is_last_attempt: false }))
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - An event causes at most one run: one transaction deletes the event and creates the run.
-//! - Only a person with the capability `shell` starts commands. Only a trusted run names secrets or writes
+//! - Only a person with the capability `pipelines` starts commands. Only a trusted run names secrets or writes
 //!   caches.
 //! - A job is stored as queued before it is submitted, and has an idempotency key. So a new leader finds every
 //!   job that an earlier one has submitted, and starts none twice.

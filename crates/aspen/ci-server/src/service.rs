@@ -53,7 +53,7 @@ impl Pipelines {
         let name = name_of(&person);
         if !person.may_run_commands() {
             let text = format!(
-                "a run executes commands, and the token of {name} lacks the capability shell"
+                "a run executes commands, and the token of {name} lacks the capability pipelines"
             );
             return Err(ApiError::new(ErrorCode::Forbidden, text));
         }
@@ -95,9 +95,9 @@ impl Pipelines {
             Some(patch) => {
                 self.runs_of_patch(repo.id, patch, commit).await?.iter().any(|run| run.is_trusted)
             }
-            // A run that started without secrets was under review, even if its patch is closed by now.
-            None if !old.is_trusted && old.status != RunStatus::Blocked => false,
-            None => self.trusts(&repo, &ref_name).await?,
+            None if old.is_trusted => self.trusts(&repo, &ref_name).await?,
+            // A rerun is no approval. Only the commits of a protected branch have passed a merge.
+            None => ref_name.branch().is_some_and(|branch| repo.settings.is_protected(&branch)),
         };
         let trigger = Trigger::Rerun;
         let new = NewRun {

@@ -45,9 +45,9 @@ fn update(own: &mut RunJob, job: &Job, spec: &JobSpec) {
             Some(format!("the last attempt failed ({error}); {}", spec.queue_note()))
         }
         (JobState::Queued, None) => Some(spec.queue_note()),
-        (JobState::Failed, Some(error)) if own.lacks_secrets => {
-            Some(format!("{error}. It gets its secrets only after an approval"))
-        }
+        (JobState::Failed, Some(error)) if own.lacks_secrets => Some(format!(
+            "{error}. It got no secrets: a patch needs an approval, and a branch a new run by \"aspen-cli ci run\""
+        )),
         (JobState::Failed | JobState::Cancelled, error) => error.clone(),
         _ => None,
     };
@@ -115,7 +115,7 @@ impl Driver {
             }
             // A job that exists already would have been found.
             Err(error) if error.code == ErrorCode::RateLimited && is_stopping => {
-                set(own, JobState::Cancelled, None)
+                set(own, JobState::Cancelled, None);
             }
             Err(error) if matches!(error.code, ErrorCode::RateLimited | ErrorCode::DiskFull) => {
                 set(
@@ -127,7 +127,7 @@ impl Driver {
             }
             Err(error) if is_passing(&error) => return Err(error),
             Err(error) => {
-                set(own, JobState::Failed, Some(format!("cannot submit it: {}", error.message)))
+                set(own, JobState::Failed, Some(format!("cannot submit it: {}", error.message)));
             }
         }
         Ok(None)

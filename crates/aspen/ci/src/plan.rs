@@ -22,6 +22,12 @@ record! {
 }
 
 impl JobSpec {
+    /// Whether its pool is only for runs that get secrets: `trusted`, or `trusted-` and more. Other runs could
+    /// read the secrets of the jobs beside them.
+    pub fn has_trusted_pool(&self) -> bool {
+        self.pool.as_ref().is_some_and(|pool| pool == "trusted" || pool.starts_with("trusted-"))
+    }
+
     /// The note of the job while it is queued.
     pub fn queue_note(&self) -> String {
         let pool = self.pool.as_ref().map(|pool| format!(" --pool {pool}")).unwrap_or_default();
@@ -42,7 +48,9 @@ impl Pipeline {
                 cut(format!("\"when\" leaves it out for {}", run.target()), MAX_RUN_NOTE_BYTES)
             }),
             allow_failure: spec.allow_failure,
-            lacks_secrets: !is_left_out && !run.is_trusted && !spec.secrets.is_empty(),
+            lacks_secrets: !is_left_out
+                && !run.is_trusted
+                && (!spec.secrets.is_empty() || spec.has_trusted_pool()),
             attempts: 0,
             worker: None,
             started_ms: None,

@@ -119,7 +119,7 @@ request! {
     needs: |_| Needs::AnyToken;
 
     /// Starts a run for the newest commit of a branch or a tag, whatever the triggers say. Needs the role
-    /// `write` and the capability `shell`. `NOT_FOUND` if the commit has no pipeline.
+    /// `write` and the capability `pipelines`. `NOT_FOUND` if the commit has no pipeline.
     pub struct StartRun {
         /// The repository.
         pub repo: RepoName,
@@ -144,8 +144,8 @@ request! {
     kind: |_| Kind::Write;
     needs: |_| Needs::AnyToken;
 
-    /// Starts a new run for the commit of a finished run. Needs the role `write` and the capability `shell`.
-    /// `CONFLICT` if the run is unfinished.
+    /// Starts a new run for the commit of a finished run. Needs the role `write` and the capability
+    /// `pipelines`. `CONFLICT` if the run is unfinished.
     pub struct RepeatRun {
         /// The repository.
         pub repo: RepoName,

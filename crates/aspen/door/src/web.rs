@@ -55,8 +55,8 @@ pub enum Access {
     Everyone,
 }
 
-/// The address under which a caller has reached the node, such as `https://a.example:7080`. Handlers take it as an
-/// argument, for links that they show to that caller.
+/// The address under which a caller has reached the node, such as `https://a.example:7080`. Handlers take it as
+/// an argument, for links that they show to that caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnAddress(pub String);
 

@@ -1,7 +1,7 @@
 //! The bare repository in which a node keeps a copy of a repository, for git to read.
 //!
-//! Its file `position` says what it has. Nothing in it is synced to the disk, so it counts only until the machine
-//! restarts. A cache that is missing, or from before a restart or a restore, is built again.
+//! Its file `position` says what it has. Nothing in it is synced to the disk, so it counts only until the
+//! machine restarts. A cache that is missing, or from before a restart or a restore, is built again.
 //!
 //! Invariant: only the holder of the repository's lock changes refs, adds packs or writes the position.
 
@@ -17,7 +17,7 @@ use aspen_forge::{Branch, Oid, RepoName};
 
 use crate::edit::Lock;
 use crate::quarantine::Quarantine;
-use crate::rows::{self, RepoRow};
+use crate::rows::{self, RefRow, RepoRow};
 use crate::{Answer, Forge, Git, on_disk, random};
 
 /// Refs by their full names.
@@ -96,6 +96,9 @@ fn load(cache: &Path, row: &RepoRow, revision: Revision) -> io::Result<Position>
             && !revision.is_restored_since(known.revision)
             && known.version <= row.version
             && known.last_pack <= row.last_pack
+            && ["HEAD", "config", "packed-refs", "refs", "objects/pack"]
+                .iter()
+                .all(|file| cache.join(file).exists())
     };
     if let Some(known) = Position::read(cache).filter(is_valid) {
         return Ok(known);
@@ -155,7 +158,7 @@ pub(crate) async fn sync(
     let mut refs = Refs::new();
     for row in ref_rows {
         let name = String::from_utf8_lossy(&row.key.as_bytes()[range.start().len()..]);
-        refs.insert(name.into_owned(), Oid::from_newer(row.item.value)?);
+        refs.insert(name.into_owned(), RefRow::from_newer(row.item.value)?.oid);
     }
     let fetched: u64 = packs.iter().map(|(_, pack)| pack.bytes).sum();
     for (sequence, pack) in packs {
@@ -180,8 +183,8 @@ fn finish(cache: &Path, position: Position, row: &RepoRow, refs: &Refs) -> io::R
     Ok(crate::quarantine::indexes(&cache.join("objects"))?.len())
 }
 
-/// Applies a committed change to a cache that has the version before it, so that the node need not fetch its own
-/// pack. Returns the number of packs in the cache.
+/// Applies a committed change to a cache that has the version before it, so that the node need not fetch its
+/// own pack. Returns the number of packs in the cache.
 pub(crate) fn advance(
     cache: &Path,
     (row, refs): (&RepoRow, &Refs),

@@ -22,8 +22,9 @@ use crate::cache::{self, Refs};
 use crate::limits::{
     FORGE_RETRY_TIME, MAX_EDIT_ATTEMPTS, MAX_EVENTS_PER_TRANSACTION, REMEMBERED_EDITS,
 };
+use crate::person::Actor;
 use crate::quarantine::NewPack;
-use crate::rows::{self, Receipt, RepoRow};
+use crate::rows::{self, Receipt, RefRow, RepoRow};
 use crate::{Answer, Event, Forge, Git, not_found, on_disk, to_the_end, too_large, unavailable};
 
 /// The turn of a repository on this node. Work that outlives its caller holds a clone.
@@ -94,15 +95,7 @@ pub(crate) fn overtaken() -> ApiError {
 
 impl Forge {
     pub(crate) async fn lock(&self, name: &RepoName) -> Lock {
-        let mutex = {
-            let mut locks = net_types::lock(&self.locks);
-            locks.retain(|_, lock| lock.strong_count() > 0);
-            locks.get(name).and_then(std::sync::Weak::upgrade).unwrap_or_else(|| {
-                let mutex = Arc::default();
-                locks.insert(name.clone(), Arc::downgrade(&mutex));
-                mutex
-            })
-        };
+        let mutex = crate::shared(&self.locks, name.clone(), Default::default);
         Arc::new(mutex.lock_owned().await)
     }
 
@@ -194,11 +187,11 @@ impl Edit {
     }
 
     /// Sets or deletes a ref.
-    pub(crate) fn set_ref(&mut self, name: &RefName, oid: Option<Oid>) {
+    pub(crate) fn set_ref(&mut self, pusher: &Actor, name: &RefName, oid: Option<Oid>) {
         let key = rows::git_ref(self.row.repo.content_id, name.as_str());
         match oid {
             Some(oid) => {
-                self.set(key, &oid);
+                self.set(key, &RefRow { oid, pusher: pusher.clone() });
                 self.refs.insert(name.to_string(), oid);
             }
             None => {
@@ -219,8 +212,8 @@ impl Edit {
         self.events <= MAX_EVENTS_PER_TRANSACTION
     }
 
-    /// Commits the writes, and the row of a new pack, which is then taken. Returns `false` if another change came
-    /// first: begin again then. After `TIMEOUT` it is unknown whether the change happened.
+    /// Commits the writes, and the row of a new pack, which is then taken. Returns `false` if another change
+    /// came first: begin again then. After `TIMEOUT` it is unknown whether the change happened.
     pub(crate) async fn commit(mut self, pack: &mut Option<NewPack>) -> Answer<bool> {
         if let Some(pack) = pack {
             self.row.last_pack += 1;

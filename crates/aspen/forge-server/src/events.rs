@@ -1,7 +1,7 @@
 //! What the forge tells pipelines.
 //!
-//! An event is a row, written by the transaction that causes it. So no push is missed, whoever leads. The service
-//! that starts pipelines deletes the row.
+//! An event is a row, written by the transaction that causes it. So no push is missed when the leader changes.
+//! The service that starts pipelines deletes the row.
 
 use aspen_api::{Key, KeyRange, KeyValueStore, numbers, record};
 use aspen_forge::{Branch, Holder, Oid, RefName, RepoId, RepoName};
@@ -20,7 +20,7 @@ numbers! {
         Push = 0 as "push",
         /// A merge has changed a branch.
         Merge = 1 as "merge",
-        /// A patch was opened, or has a new head. Nobody has approved that commit.
+        /// A patch was opened, or has a new head. That commit has no approval.
         Patch = 2 as "patch",
         /// A person has approved the head of a patch.
         Approval = 3 as "approval",
@@ -46,7 +46,7 @@ record! {
         pub patch: Option<u64>,
         /// Who pushed, merged or approved.
         pub actor: Holder,
-        /// Whether that person's token had the capability `shell`.
+        /// Whether that person's token had the capability `pipelines`.
         pub may_run_commands: bool,
         /// When, in Unix milliseconds.
         pub time_ms: u64,

@@ -1,7 +1,7 @@
 //! Runs the installed `git`.
 //!
-//! Invariants: git reads no settings of the machine or its user, and no variable of the node but `PATH`; the number
-//! of processes, their time and their output are bounded; a process ends when its caller is dropped.
+//! Invariants: git reads no settings of the machine or its user, and no variable of the node but `PATH`; the
+//! number of processes, their time and their output are bounded; a process ends when its caller is dropped.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,19 +16,17 @@ use aspen_forge::Oid;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, Command};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::Command;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::limits::{
     GIT_COMMAND_TIME, GIT_PACK_TIME, MAX_GIT_ALLOCATION_BYTES, MAX_GIT_MEMORY_BYTES,
     MAX_GIT_OUTPUT_BYTES, MAX_GIT_PACK_MEMORY_BYTES,
 };
+use crate::process::{Allowance, Process, read_up_to};
 use crate::program::{Program, Turn};
 use crate::{Answer, unavailable};
-
-/// Bytes of git's error output that are kept.
-const ERROR_BYTES: usize = 4 << 10;
 
 /// Git in one bare repository.
 #[derive(Clone)]
@@ -48,7 +46,9 @@ pub struct GitCall {
     files: (Option<File>, Option<File>),
     limit: usize,
     time: Duration,
-    memory: u64,
+    allowance: Allowance,
+    /// Whether the caller has a turn that covers it.
+    has_turn: bool,
 }
 
 /// What a git command did.
@@ -76,7 +76,15 @@ impl Git {
             files: (None, None),
             limit: MAX_GIT_OUTPUT_BYTES,
             time: GIT_COMMAND_TIME,
-            memory: MAX_GIT_MEMORY_BYTES,
+            allowance: Allowance { memory: MAX_GIT_MEMORY_BYTES, file: None },
+            has_turn: false,
+        }
+    }
+
+    /// After a fatal error in a cache, has the cache checked: it may have lost files.
+    fn note_exit(&self, code: Option<i32>) {
+        if code == Some(128) && self.quarantine.is_none() {
+            self.program.suspect.send_replace(self.folder.clone());
         }
     }
 
@@ -126,6 +134,9 @@ impl GitOutput {
             (false, _) if self.stderr.contains("No space left on device") => {
                 Err(crate::file_error(io::ErrorKind::StorageFull.into()))
             }
+            (false, None) => Err(crate::too_large(
+                "git was stopped; the disk or the memory of the node may be almost full",
+            )),
             (false, _) => {
                 let text = format!("git failed: {}", self.stderr);
                 Err(ApiError::new(ErrorCode::InternalError, text))
@@ -183,11 +194,11 @@ impl GitCall {
         Self { time, ..self }
     }
 
-    /// On Linux, lets the command allocate so many bytes in all, instead of 512 MiB; it then fails with `TOO_LARGE`.
-    /// A few small trees can name a billion files, and a diff keeps all names in memory.
+    /// On Linux, lets the command allocate so many bytes in all, instead of 512 MiB; it then fails with
+    /// `TOO_LARGE`. A few small trees can name a billion files, and a diff keeps all names in memory.
     #[must_use]
     pub fn memory(self, memory: u64) -> Self {
-        Self { memory, ..self }
+        Self { allowance: Allowance { memory, ..self.allowance }, ..self }
     }
 
     /// Gives the command the time and the memory to check or build a large pack.
@@ -195,7 +206,18 @@ impl GitCall {
         self.within(GIT_PACK_TIME).memory(MAX_GIT_PACK_MEMORY_BYTES)
     }
 
-    async fn spawn(&mut self) -> Answer<Child> {
+    /// For the check of a new pack, which may write a file of so many bytes. Its push has a turn, so it takes
+    /// none from pages and fetches.
+    pub(crate) fn for_new_pack(self, bytes: u64) -> Self {
+        let call = self.for_packs();
+        Self {
+            allowance: Allowance { file: Some(bytes), ..call.allowance },
+            has_turn: true,
+            ..call
+        }
+    }
+
+    async fn spawn(&mut self) -> Answer<Process> {
         let Git { program, folder, quarantine } = &self.git;
         let mut command = Command::new(program.path().await?);
         command.args(&self.arguments).env_clear();
@@ -207,11 +229,10 @@ impl GitCall {
         command.envs(quarantine.iter().map(|folder| ("GIT_OBJECT_DIRECTORY", folder)));
         let stdio = |file: Option<File>| file.map_or_else(Stdio::piped, Stdio::from);
         command.stdin(stdio(self.files.0.take())).stdout(stdio(self.files.1.take()));
-        let started = command.stderr(Stdio::piped()).kill_on_drop(true).spawn();
-        let mut child =
+        let started = Process::start(&mut command, self.allowance, folder);
+        let mut process =
             started.map_err(|error| unavailable(format!("cannot start git: {error}")))?;
-        limit_memory(&child, self.memory);
-        if let Some((mut stdin, mut input)) = child.stdin.take().zip(self.input.take()) {
+        if let Some((mut stdin, mut input)) = process.child.stdin.take().zip(self.input.take()) {
             // If git stops reading, its exit code says why.
             tokio::spawn(async move {
                 while let Some(Ok(piece)) = input.next().await
@@ -219,15 +240,15 @@ impl GitCall {
                 {}
             });
         }
-        Ok(child)
+        Ok(process)
     }
 
     /// Runs the command. Its failure is no error. `TOO_LARGE` if its time runs out; `AT_CAPACITY` if too many
     /// others run.
     pub async fn run(mut self) -> Answer<GitOutput> {
-        let _turn = self.git.program.process_turn().await?;
-        let mut child = self.spawn().await?;
-        let (stdout, errors) = (child.stdout.take(), errors(&mut child, &self.git.folder));
+        let _turn = if self.has_turn { None } else { Some(self.git.program.process_turn().await?) };
+        let mut process = self.spawn().await?;
+        let stdout = process.child.stdout.take();
         let finished = async {
             let mut stdout = read_up_to(stdout, self.limit.saturating_add(1)).await?;
             if stdout.len() > self.limit {
@@ -239,7 +260,8 @@ impl GitCall {
                     stderr: String::new(),
                 });
             }
-            let (code, stderr) = (child.wait().await?.code(), errors.await.unwrap_or_default());
+            let (code, stderr) = process.finish().await?;
+            self.git.note_exit(code);
             Ok::<_, io::Error>(GitOutput { code, stdout, is_truncated: false, stderr })
         };
         let seconds = self.time.as_secs();
@@ -258,9 +280,12 @@ impl GitCall {
     }
 
     /// The output as it comes, without a limit on its size and for up to an hour. It ends with an error if the
-    /// command fails. The command counts among the node's fetches.
-    pub async fn stream(self) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
-        let turn = self.git.program.fetch_turn().await?;
+    /// command fails. The command counts among the fetches of `user`: a person, or a part of the node.
+    pub async fn stream(
+        self,
+        user: &str,
+    ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+        let turn = self.git.program.fetch_turn(user).await?;
         self.stream_in(turn).await
     }
 
@@ -269,61 +294,23 @@ impl GitCall {
         mut self,
         turn: Turn,
     ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
-        let mut child = self.spawn().await?;
-        let (errors, deadline) =
-            (errors(&mut child, &self.git.folder), Instant::now() + GIT_PACK_TIME);
-        Ok(stream::try_unfold((child, errors, turn), move |(mut child, errors, turn)| async move {
-            let mut piece = BytesMut::with_capacity(64 << 10);
-            if let Some(stdout) = &mut child.stdout
-                && Instant::now() < deadline
-                && timeout_at(deadline, stdout.read_buf(&mut piece)).await?? > 0
-            {
-                return Ok(Some((piece.freeze(), (child, errors, turn))));
-            }
-            if timeout_at(deadline, child.wait()).await??.success() && Instant::now() < deadline {
-                return Ok(None);
-            }
-            let error = errors.await.unwrap_or_default();
-            tracing::debug!(error, "git failed during a transfer");
-            Err(io::Error::other(error))
-        }))
+        let (process, deadline) = (self.spawn().await?, Instant::now() + GIT_PACK_TIME);
+        Ok(stream::try_unfold(
+            (process, self.git, turn),
+            move |(mut process, git, turn)| async move {
+                let mut piece = BytesMut::with_capacity(64 << 10);
+                if Instant::now() >= deadline {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                if let Some(stdout) = &mut process.child.stdout
+                    && timeout_at(deadline, stdout.read_buf(&mut piece)).await?? > 0
+                {
+                    return Ok(Some((piece.freeze(), (process, git, turn))));
+                }
+                let (code, error) = timeout_at(deadline, process.finish()).await??;
+                git.note_exit(code);
+                if code == Some(0) { Ok(None) } else { Err(io::Error::other(error)) }
+            },
+        ))
     }
-}
-
-#[cfg(target_os = "linux")]
-fn limit_memory(child: &Child, bytes: u64) {
-    use rustix::process::{Pid, Resource, Rlimit, prlimit};
-    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-        // It fails if the process has ended, or has a lower limit already.
-        let _ = prlimit(
-            Some(pid),
-            Resource::Data,
-            Rlimit { current: Some(bytes), maximum: Some(bytes) },
-        );
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn limit_memory(_: &Child, _: u64) {}
-
-async fn read_up_to(pipe: Option<impl AsyncRead + Unpin>, limit: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if let Some(pipe) = pipe {
-        pipe.take(limit as u64).read_to_end(&mut bytes).await?;
-    }
-    Ok(bytes)
-}
-
-/// Reads the error output of a process to its end, so that the process never waits for it.
-fn errors(child: &mut Child, repository: &Path) -> tokio::task::JoinHandle<String> {
-    let mut pipe = child.stderr.take();
-    let hidden = repository.parent().unwrap_or(repository).to_string_lossy().into_owned();
-    tokio::spawn(async move {
-        let start = read_up_to(pipe.as_mut(), ERROR_BYTES).await.unwrap_or_default();
-        if let Some(rest) = &mut pipe {
-            // The start is all that anybody reads.
-            let _ = tokio::io::copy(rest, &mut tokio::io::sink()).await;
-        }
-        String::from_utf8_lossy(&start).trim().replace(&hidden, "forge")
-    })
 }

@@ -1,7 +1,7 @@
 //! Git's smart HTTP protocol (`gitprotocol-http`), at `/git/TEAM/NAME.git`.
 //!
-//! Fetches go to `git upload-pack` in the cache, in protocol version 0 or 2. The node speaks the protocol of pushes
-//! itself (`receive.rs`), since their refs go to the store.
+//! Fetches go to `git upload-pack` in the cache, in protocol version 0 or 2. The node speaks the protocol of
+//! pushes itself (`receive.rs`), since their refs go to the store.
 //!
 //! Invariant: rights are checked before a body is read, and before git starts.
 
@@ -173,9 +173,9 @@ async fn fetch(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let (name, _) = admit(&forge, &path, &headers, FETCH).await?;
+    let (name, person) = admit(&forge, &path, &headers, FETCH).await?;
     ensure_type(&headers, FETCH)?;
-    let turn = forge.program.fetch_turn().await?;
+    let turn = forge.program.fetch_turn(person.share()).await?;
     let request = whole(&headers, body).await?;
     let output =
         upload_pack(&forge, &name, &headers, &[]).await?.input(request).stream_in(turn).await?;
@@ -191,7 +191,7 @@ async fn push(
 ) -> Reply {
     let (name, person) = admit(&forge, &path, &headers, PUSH).await?;
     ensure_type(&headers, PUSH)?;
-    let turn = forge.program.push_turn().await?;
+    let turn = forge.program.push_turn(person.share()).await?;
     let body = match headers.contains_key(header::CONTENT_ENCODING) {
         true => whole(&headers, body).await?.into(),
         false => body,

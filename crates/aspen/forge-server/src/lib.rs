@@ -1,8 +1,8 @@
 //! The forge in a node: git over HTTP, issues, patches and merges.
 //!
-//! The cluster has everything that counts: each pushed pack is a blob, and refs are keys (`rows.rs`). Every change
-//! of a repository is one transaction, which compares the repository's row (`edit.rs`). The installed `git` reads
-//! and writes packs, in a bare repository that is only a cache (`cache.rs`).
+//! The cluster has everything that counts: each pushed pack is a blob, and refs are keys (`rows.rs`). Every
+//! change of a repository is one transaction, which compares the repository's row (`edit.rs`). The installed
+//! `git` reads and writes packs, in a bare repository that is only a cache (`cache.rs`).
 //!
 //! Invariants:
 //! - A cache has only objects that the cluster has. New objects wait in a quarantine until their transaction is
@@ -19,8 +19,10 @@ mod lfs;
 pub mod limits;
 mod merge;
 mod mesh;
+mod options;
 mod packet;
 mod person;
+mod process;
 mod program;
 mod push;
 mod quarantine;
@@ -34,6 +36,7 @@ mod tokens;
 mod upkeep;
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
@@ -162,6 +165,21 @@ async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = Answer<T>> + Send + 'static,
 ) -> Answer<T> {
     tokio::spawn(work).await.map_err(|_| unavailable("the node stops"))?
+}
+
+/// The value of a key, which all of its users share and which ends with the last of them.
+fn shared<K: Eq + Hash, V>(
+    all: &Mutex<HashMap<K, Weak<V>>>,
+    key: K,
+    new: impl FnOnce() -> V,
+) -> Arc<V> {
+    let mut all = net_types::lock(all);
+    all.retain(|_, value| value.strong_count() > 0);
+    all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+        let value = Arc::new(new());
+        all.insert(key, Arc::downgrade(&value));
+        value
+    })
 }
 
 fn random() -> u64 {

@@ -13,7 +13,9 @@ pub const MAX_REFS_PER_TRANSACTION: usize = 900;
 /// Events of one transaction, 500 bytes each. Further refs of the push start no pipeline.
 pub const MAX_EVENTS_PER_TRANSACTION: usize = 32;
 /// Fetches that a node serves at once, and also pushes. Each is a git process.
-pub const MAX_GIT_TRANSFERS: usize = 16;
+pub const MAX_GIT_TRANSFERS: usize = 24;
+/// The same for one person, with all of their tokens.
+pub const MAX_GIT_TRANSFERS_OF_PERSON: usize = 8;
 /// Other git processes of a node.
 pub const MAX_GIT_PROCESSES: usize = 16;
 /// Time that work waits for its turn among these; it then fails with `AT_CAPACITY`.
@@ -22,7 +24,8 @@ pub const GIT_QUEUE_TIME: Duration = Duration::from_secs(45);
 pub const MAX_GIT_ALLOCATION_BYTES: u64 = 1 << 30;
 /// Memory of a git command that reads or merges.
 pub const MAX_GIT_MEMORY_BYTES: u64 = 512 << 20;
-/// Memory of a git command that checks or builds a pack: about 300 bytes for each object, and its largest files.
+/// Memory of a git command that checks or builds a pack: about 300 bytes for each object, and its largest
+/// files.
 pub const MAX_GIT_PACK_MEMORY_BYTES: u64 = 4 << 30;
 /// Output of a git command that is kept in memory, unless its caller names another limit.
 pub const MAX_GIT_OUTPUT_BYTES: usize = 16 << 20;
@@ -58,3 +61,7 @@ pub const MAX_LFS_BATCH_OBJECTS: usize = 1_000;
 pub const MAX_LFS_BATCH_BYTES: usize = 256 << 10;
 /// Bytes of the node's address in the answer, which has it once for each object.
 pub const MAX_LFS_ADDRESS_BYTES: usize = 300;
+/// Time for the check of a pushed pack, beside that for its size. A few deltas can describe terabytes.
+pub const PACK_CHECK_TIME: Duration = Duration::from_secs(60);
+/// Bytes of a pushed pack that add a second to that time.
+pub const PACK_CHECK_BYTES_PER_SECOND: u64 = 512 << 10;

@@ -1,7 +1,7 @@
 //! Merging a patch into its base, and what the patch changes there.
 //!
-//! Git builds the new commit in a quarantine. The commit then takes the way of a push: it becomes a pack, which is
-//! checked and stored as a blob, and one transaction moves the base and ends the patch.
+//! Git builds the new commit in a quarantine. The commit then takes the way of a push: it becomes a pack, which
+//! is checked and stored as a blob, and one transaction moves the base and ends the patch.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -11,10 +11,11 @@ use aspen_forge::requests::{GetPatchDiff, PatchDiff};
 use aspen_forge::{Action, Holder, Oid, Patch, Review, ReviewKind, State, Strategy};
 
 use crate::edit::Edit;
+use crate::person::Actor;
 use crate::quarantine::{NewPack, Quarantine};
 use crate::reviews::Loaded;
 use crate::steps::open_patch;
-use crate::{Answer, Cause, Forge, Git, OpenRepo, Person, conflict, file_error, invalid};
+use crate::{Answer, Cause, Forge, Git, OpenRepo, conflict, file_error, invalid};
 
 /// What the person who merges has chosen.
 pub(crate) struct How<'r> {
@@ -27,7 +28,7 @@ pub(crate) struct How<'r> {
 /// Adds a merge to an edit. Returns the pack with the new commit, if there is one.
 pub(crate) async fn merge(
     edit: &mut Edit,
-    person: &Person,
+    actor: &Actor,
     loaded: &mut Loaded,
     how: &How<'_>,
 ) -> Answer<Option<NewPack>> {
@@ -69,29 +70,24 @@ pub(crate) async fn merge(
             let scratch = Quarantine::new(&edit.forge, &git).await?;
             let message = message(&loaded.review, &patch, how)?;
             let commit =
-                commit(&scratch.git, (onto, &patch), how.strategy, person.holder()?, message)
-                    .await?;
+                commit(&scratch.git, (onto, &patch), how.strategy, &actor.name, message).await?;
             (commit, Some(pack(&edit.forge, (&git, &scratch), commit, [onto, head]).await?))
         }
     };
-    edit.add(person, loaded, Action::Merge { strategy: how.strategy, head, onto, commit })?;
-    edit.set_ref(&patch.base.to_ref(), Some(commit));
+    edit.add(actor, loaded, Action::Merge { strategy: how.strategy, head, onto, commit })?;
+    edit.set_ref(actor, &patch.base.to_ref(), Some(commit));
     let is_kept = settings.is_protected(&patch.branch) || patch.branch == settings.default_branch;
     if how.should_delete_branch && !is_kept {
-        edit.set_ref(&patch.branch.to_ref(), None);
+        edit.set_ref(actor, &patch.branch.to_ref(), None);
     }
-    let event = edit.event(
-        person,
-        (Cause::Merge, Some(number)),
-        (patch.base.to_ref(), Some(onto)),
-        commit,
-    )?;
+    let event =
+        edit.event(actor, (Cause::Merge, Some(number)), (patch.base.to_ref(), Some(onto)), commit);
     edit.tell(&event);
     // The base may be the branch of another patch.
     if let [Some(above)] = edit.open_patches(std::slice::from_ref(&patch.base)).await?[..] {
         let mut above = edit.load(ReviewKind::Patch, above).await?;
-        edit.revise(person, &mut above, commit)?;
-        edit.tell_of_patch(person, Cause::Patch, &above.review.summary)?;
+        edit.revise(actor, &mut above, commit)?;
+        edit.tell_of_patch(actor, Cause::Patch, &above.review.summary);
     }
     Ok(pack)
 }
@@ -168,12 +164,14 @@ async fn pack(
     let call = scratch.git.call(["pack-objects", "--revs", "--stdout", "--quiet"]);
     let call = call.input(format!("{commit}\n^{onto}\n^{head}\n"));
     call.output_file(File::create(&path).map_err(file_error)?).bytes().await?;
-    Quarantine::new(forge, cache).await?.admit(forge, &path).await
+    let objects = Quarantine::new(forge, cache).await?;
+    objects.check(&path).await?;
+    objects.store(forge).await
 }
 
 impl OpenRepo {
-    /// The commit from which a patch's diff and its list of commits start: the newest commit that it shares with
-    /// its base. `None` if the base is gone or unrelated.
+    /// The commit from which a patch's diff and its list of commits start: the newest commit that it shares
+    /// with its base. `None` if the base is gone or unrelated.
     pub async fn fork_point(&self, patch: &Patch) -> Answer<Option<Oid>> {
         let base = match &patch.merged {
             Some(merged) => Some(merged.onto),

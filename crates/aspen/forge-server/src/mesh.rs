@@ -90,13 +90,14 @@ async fn session(
         .ok_or_else(|| ApiError::new(ErrorCode::Unauthorized, "ask for access first"))?;
     if !is_push {
         let call = forge.open(&repo).await?.git.upload_pack(&[]).input_stream(input);
-        return send(&mut output, call.stream().await?.map_err(broken)).await;
+        return send(&mut output, call.stream(person.share()).await?.map_err(broken)).await;
     }
     let refs = receive::advertise(&forge, &repo).await?;
     send(&mut output, stream::iter([Ok(refs.into())])).await?;
     // The client's hooks run now, perhaps for minutes, and need no turn.
     let Some(first) = input.try_next().await? else { return Ok(()) };
-    let (input, turn) = (stream::iter([Ok(first)]).chain(input), forge.program.push_turn().await?);
+    let (input, turn) =
+        (stream::iter([Ok(first)]).chain(input), forge.program.push_turn(person.share()).await?);
     send(&mut output, receive::receive(forge, (repo, person, None), input, turn).await?).await
 }
 

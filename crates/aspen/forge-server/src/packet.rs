@@ -1,5 +1,5 @@
-//! The framing of git's protocols (`gitprotocol-common`, pkt-line): four hexadecimal digits with the length, which
-//! includes them, and the data.
+//! The framing of git's protocols (`gitprotocol-common`, pkt-line): four hexadecimal digits with the length,
+//! which includes them, and the data.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};

@@ -1,7 +1,7 @@
 //! Who asks, and what they may do with a repository.
 
 use aspen_api::service::{Caller, Origin};
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, record};
 use aspen_auth::Grant;
 use aspen_door::Credentials;
 use aspen_forge::{Holder, RepoName, Role};
@@ -20,6 +20,16 @@ pub enum Person {
     Administrator,
     /// A program of this machine at the HTTP port without a token, on a node that needs none. It may only read.
     Visitor,
+}
+
+record! {
+    /// A person as the store remembers them: who made a change, or pushed a branch.
+    pub struct Actor {
+        /// Their name.
+        pub name: Holder,
+        /// Whether their token had the capability `pipelines`.
+        pub may_run_commands: bool,
+    }
 }
 
 fn unauthorized(text: &str) -> ApiError {
@@ -57,10 +67,20 @@ impl Person {
         }
     }
 
-    /// Whether the person may have workers run commands.
+    /// Whose share of the node's turns the person uses.
+    pub(crate) fn share(&self) -> &str {
+        self.holder().map_or("", Holder::person)
+    }
+
+    /// The person as the author of a change. `UNAUTHORIZED` without a token.
+    pub(crate) fn actor(&self) -> Answer<Actor> {
+        Ok(Actor { name: self.holder()?.clone(), may_run_commands: self.may_run_commands() })
+    }
+
+    /// Whether the person may have pipelines run commands.
     pub fn may_run_commands(&self) -> bool {
         match self {
-            Self::Holder(_, grant) => grant.allows_commands(),
+            Self::Holder(_, grant) => grant.allows_pipelines(),
             Self::Administrator => true,
             Self::Visitor => false,
         }
@@ -76,8 +96,9 @@ impl Forge {
         }
     }
 
-    /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has none
-    /// and the node requires tokens, other machines reach its HTTP port, or a proxy has passed the request on.
+    /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has
+    /// none and the node requires tokens, other machines reach its HTTP port, or a proxy has passed the request
+    /// on.
     pub async fn visitor(&self, headers: &HeaderMap) -> Answer<Person> {
         if let Some(token) = Credentials::or_password(headers)?.token() {
             return self.holder(Origin::Door("http"), token.clone()).await;

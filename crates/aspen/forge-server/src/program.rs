@@ -1,24 +1,30 @@
 //! The installed `git`: where it is, and how many of its processes run.
 
+use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 
 use aspen_api::{ApiError, ErrorCode};
 use prometheus::core::Collector;
 use tokio::process::Command;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::Answer;
-use crate::limits::{GIT_QUEUE_TIME, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS};
+use crate::limits::{
+    GIT_QUEUE_TIME, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS, MAX_GIT_TRANSFERS_OF_PERSON,
+};
 
 /// The first version with `merge-tree --write-tree`.
 const OLDEST: (u32, u32) = (2, 38);
 
 /// The right to run one process, fetch or push.
-pub(crate) type Turn = OwnedSemaphorePermit;
+pub(crate) struct Turn {
+    _of_node: OwnedSemaphorePermit,
+    _of_user: Option<OwnedSemaphorePermit>,
+}
 
 /// See the module.
 pub(crate) struct Program {
@@ -26,27 +32,40 @@ pub(crate) struct Program {
     processes: Turns,
     fetches: Turns,
     pushes: Turns,
+    /// The last cache in which git had a fatal error.
+    pub(crate) suspect: watch::Sender<PathBuf>,
 }
 
 struct Turns {
     free: Arc<Semaphore>,
+    /// The share of each user who has a turn or waits for one. So slow clients of one person stop no other
+    /// person.
+    shares: Mutex<HashMap<String, Weak<Semaphore>>>,
     given: AtomicU64,
     refused: AtomicU64,
 }
 
 impl Turns {
     fn new(count: usize) -> Self {
-        Self {
-            free: Arc::new(Semaphore::new(count)),
-            given: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-        }
+        let (free, shares) = (Arc::new(Semaphore::new(count)), Mutex::default());
+        Self { free, shares, given: AtomicU64::new(0), refused: AtomicU64::new(0) }
     }
 
     /// Waits for a turn. `AT_CAPACITY` if none comes in time.
-    async fn take(&self) -> Answer<Turn> {
-        let turn = timeout(GIT_QUEUE_TIME, self.free.clone().acquire_owned()).await;
-        let turn = turn.ok().and_then(Result::ok);
+    async fn take(&self, user: Option<&str>) -> Answer<Turn> {
+        let share = user.map(|user| {
+            crate::shared(&self.shares, user.to_owned(), || {
+                Semaphore::new(MAX_GIT_TRANSFERS_OF_PERSON)
+            })
+        });
+        let waiting = async {
+            let _of_user = match share {
+                Some(share) => Some(share.acquire_owned().await.ok()?),
+                None => None,
+            };
+            Some(Turn { _of_user, _of_node: self.free.clone().acquire_owned().await.ok()? })
+        };
+        let turn = timeout(GIT_QUEUE_TIME, waiting).await.ok().flatten();
         if turn.is_some() { &self.given } else { &self.refused }.fetch_add(1, Ordering::Relaxed);
         turn.ok_or_else(|| {
             let text =
@@ -63,6 +82,7 @@ impl Default for Program {
             processes: Turns::new(MAX_GIT_PROCESSES),
             fetches: Turns::new(MAX_GIT_TRANSFERS),
             pushes: Turns::new(MAX_GIT_TRANSFERS),
+            suspect: watch::Sender::default(),
         }
     }
 }
@@ -74,15 +94,15 @@ impl Program {
     }
 
     pub(crate) async fn process_turn(&self) -> Answer<Turn> {
-        self.processes.take().await
+        self.processes.take(None).await
     }
 
-    pub(crate) async fn fetch_turn(&self) -> Answer<Turn> {
-        self.fetches.take().await
+    pub(crate) async fn fetch_turn(&self, user: &str) -> Answer<Turn> {
+        self.fetches.take(Some(user)).await
     }
 
-    pub(crate) async fn push_turn(&self) -> Answer<Turn> {
-        self.pushes.take().await
+    pub(crate) async fn push_turn(&self, user: &str) -> Answer<Turn> {
+        self.pushes.take(Some(user)).await
     }
 
     pub(crate) fn collector(self: Arc<Self>) -> Box<dyn Collector> {
@@ -126,5 +146,24 @@ async fn find() -> Answer<PathBuf> {
     match numbers.next().zip(numbers.next()) {
         Some(version) if version >= OLDEST => Ok(path),
         _ => Err(missing(text.trim())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_person_cannot_take_all_turns() {
+        let (program, mut held) = (Program::default(), Vec::new());
+        while let Ok(turn) = program.fetch_turn("eve").await {
+            held.push(turn);
+        }
+        assert_eq!(held.len(), MAX_GIT_TRANSFERS_OF_PERSON);
+        program.fetch_turn("alice").await.unwrap();
+        held.pop();
+        program.fetch_turn("eve").await.unwrap();
     }
 }

@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::requests::OpenPatch;
-use aspen_forge::{Branch, InvalidName, Oid, RefName, RepoId, RepoName, ReviewKind, Role};
+use aspen_forge::{Branch, InvalidName, Oid, RefName, RepoId, RepoName, ReviewKind};
 
 use crate::edit::{Edit, overtaken};
 use crate::limits::{MAX_EDIT_ATTEMPTS, MAX_REFS, MAX_REFS_PER_TRANSACTION};
+use crate::options::{Options, TAGS_WITH_PIPELINES};
+use crate::person::Actor;
 use crate::quarantine::{NewPack, Quarantine};
-use crate::{
-    Answer, Cause, Forge, Git, PIPELINE_FILE, Person, conflict, invalid, random, too_large,
-};
+use crate::rows::RefRow;
+use crate::{Answer, Cause, Forge, Git, PIPELINE_FILE, conflict, invalid, random, too_large};
 
 /// The refs that clients push.
 const NAMESPACES: [&str; 3] = ["refs/heads/", "refs/tags/", "refs/notes/"];
@@ -43,7 +44,9 @@ pub(crate) struct Push {
     pub(crate) repo: RepoName,
     /// The content that the pack is checked against.
     pub(crate) id: RepoId,
-    pub(crate) person: Person,
+    pub(crate) actor: Actor,
+    /// Whether that person administers the repository.
+    pub(crate) is_admin: bool,
     /// The address of the repository's pages, if the push came over HTTP.
     pub(crate) pages: Option<String>,
     pub(crate) is_atomic: bool,
@@ -56,6 +59,20 @@ struct Tip {
     /// The commit that it is, or that it is a tag of.
     commit: Option<Oid>,
     has_pipeline: bool,
+}
+
+/// The pack of a push. It becomes a blob only if the push changes a ref, and is gone once its row is written.
+struct Objects {
+    checked: Option<Quarantine>,
+    stored: Option<NewPack>,
+}
+
+impl Objects {
+    /// Git with the objects that the cache does not have yet.
+    fn git(&self) -> Option<&Git> {
+        let stored = self.stored.as_ref().map(|pack| &pack.objects);
+        self.checked.as_ref().or(stored).map(|objects| &objects.git)
+    }
 }
 
 impl Report {
@@ -133,7 +150,7 @@ impl Push {
         objects: Option<Quarantine>,
         report: &mut Report,
     ) -> Answer<()> {
-        let patch = self.patch(commands, options)?;
+        let options = Options::read(&self.repo, commands, options)?;
         if commands.iter().map(|command| &command.name).collect::<BTreeSet<_>>().len()
             < commands.len()
         {
@@ -144,62 +161,24 @@ impl Push {
                 "an atomic push changes at most {MAX_REFS_PER_TRANSACTION} refs"
             )));
         }
-        let mut pack = match objects {
-            Some(objects) => {
-                let file = objects.file(Self::PACK);
-                Some(objects.admit(&self.forge, &file).await?)
-            }
-            None => None,
-        };
+        if let Some(objects) = &objects {
+            objects.check(&objects.file(Self::PACK)).await?;
+        }
+        let mut objects = Objects { checked: objects, stored: None };
         for commands in commands.chunks(MAX_REFS_PER_TRANSACTION) {
-            let done = self.commit(commands, patch.as_ref(), &mut pack).await?;
+            let done = self.commit(commands, &options, &mut objects).await?;
             report.results.extend(done.results);
             report.notes.extend(done.notes);
         }
         Ok(())
     }
 
-    /// The patch that the options of a push ask for.
-    fn patch(&self, commands: &[Command], options: &[String]) -> Answer<Option<OpenPatch>> {
-        let (mut title, mut text, mut base) = (None, Vec::new(), None);
-        for option in options {
-            match option.split_once('=') {
-                Some(("patch", value)) => title = Some(value.to_owned()),
-                Some(("text", value)) => text.push(value),
-                Some(("base", value)) => {
-                    base = Some(
-                        value.parse().map_err(|error: InvalidName| invalid(error.to_string()))?,
-                    );
-                }
-                _ => {
-                    return Err(invalid(format!(
-                        "unknown push option {option:?}; use -o patch=TITLE, -o text=PARAGRAPH or -o base=BRANCH"
-                    )));
-                }
-            }
-        }
-        if options.is_empty() {
-            return Ok(None);
-        }
-        let title =
-            title.ok_or_else(|| invalid("the options text and base need -o patch=TITLE"))?;
-        let branch =
-            |command: &Command| command.new.and(command.name.parse::<RefName>().ok()?.branch());
-        match &commands.iter().filter_map(branch).collect::<Vec<Branch>>()[..] {
-            [branch] => {
-                let (repo, text, branch) = (self.repo.clone(), text.join("\n\n"), branch.clone());
-                Ok(Some(OpenPatch { repo, title, text, branch, base }))
-            }
-            _ => Err(invalid("a push with -o patch=TITLE must update exactly one branch")),
-        }
-    }
-
     /// One transaction. It takes the pack if it changes any ref.
     async fn commit(
         &self,
         commands: &[Command],
-        patch: Option<&OpenPatch>,
-        pack: &mut Option<NewPack>,
+        options: &Options,
+        objects: &mut Objects,
     ) -> Answer<Report> {
         let (nonce, mut known) = (random(), None);
         for _ in 0..MAX_EDIT_ATTEMPTS {
@@ -210,17 +189,19 @@ impl Push {
             let cache = edit.load_refs().await?;
             let tips = match &known {
                 Some(tips) => tips,
-                None => known.insert(
-                    tips(pack.as_ref().map_or(&cache, |pack| &pack.objects.git), commands).await?,
-                ),
+                None => known.insert(tips(objects.git().unwrap_or(&cache), commands).await?),
             };
-            let mut report = self.plan(&mut edit, commands, tips, patch).await?;
+            let mut report = self.plan(&mut edit, commands, tips, options).await?;
             if self.is_atomic && report.results.iter().any(Result::is_err) {
                 let others = report.results.iter_mut().filter(|result| result.is_ok());
                 others.for_each(|result| *result = Err("atomic push failed".to_owned()));
                 return Ok(Report { notes: Vec::new(), ..report });
             }
-            if !edit.has_writes() || edit.commit(pack).await? {
+            if let Some(checked) = objects.checked.take_if(|_| edit.has_writes()) {
+                // That can take minutes, in which others change the repository. So the push is judged again.
+                drop(edit);
+                objects.stored = Some(checked.store(&self.forge).await?);
+            } else if !edit.has_writes() || edit.commit(&mut objects.stored).await? {
                 return Ok(report);
             }
         }
@@ -233,15 +214,17 @@ impl Push {
         edit: &mut Edit,
         commands: &[Command],
         tips: &[Tip],
-        patch: Option<&OpenPatch>,
+        options: &Options,
     ) -> Answer<Report> {
-        let (mut report, mut changed) = (Report::default(), Vec::new());
+        let (mut report, mut changed, patch) =
+            (Report::default(), Vec::new(), options.patch.as_ref());
         let had_branches = edit.refs.keys().any(|name| name.starts_with("refs/heads/"));
         for (command, tip) in commands.iter().zip(tips) {
             let judged = self.judge(edit, command, *tip);
             if let Ok(Some(name)) = &judged {
-                edit.set_ref(name, command.new);
-                changed.push((name.clone(), command, *tip));
+                edit.set_ref(&self.actor, name, command.new);
+                let has_pipeline = tip.has_pipeline && !options.skips_pipelines;
+                changed.push((name.clone(), command, Tip { has_pipeline, ..*tip }));
             }
             report.results.push(judged.map(drop));
         }
@@ -257,17 +240,22 @@ impl Push {
                 has_room &=
                     self.follow(edit, (numbers.next().flatten(), patch), tip, &mut report).await?;
             }
-            if let Some(commit) = tip.commit.filter(|_| tip.has_pipeline) {
+            let is_tag = command.name.starts_with("refs/tags/");
+            if tip.has_pipeline && is_tag && options.has_many_tags {
+                has_room = false;
+            } else if let Some(commit) =
+                tip.commit.filter(|_| tip.has_pipeline && (is_tag || name.branch().is_some()))
+            {
                 let event =
-                    edit.event(&self.person, (Cause::Push, None), (name, command.old), commit)?;
+                    edit.event(&self.actor, (Cause::Push, None), (name, command.old), commit);
                 has_room &= edit.tell(&event);
             }
         }
         if !has_room {
-            report.notes.push(
-                "warning: the push changes many refs, and only the first ones start pipelines"
-                    .to_owned(),
-            );
+            report.notes.push(format!(
+                "warning: not all refs of this push start pipelines: it has more than {TAGS_WITH_PIPELINES} tags, or \
+                 many branches. Start one with \"aspen-cli ci run\""
+            ));
         }
         Ok(report)
     }
@@ -275,12 +263,14 @@ impl Push {
     /// The ref that a command changes; `None` if the ref is as wanted already.
     fn judge(&self, edit: &Edit, command: &Command, tip: Tip) -> Result<Option<RefName>, String> {
         let name: RefName = command.name.parse().map_err(|error: InvalidName| error.to_string())?;
-        if !NAMESPACES.iter().any(|namespace| command.name.starts_with(namespace)) {
-            return Err("only branches, tags and notes can be pushed".to_owned());
-        }
         let (now, settings) = (edit.refs.get(&command.name).copied(), &edit.row.repo.settings);
         if now == command.new {
             return Ok(None);
+        }
+        if !NAMESPACES.iter().any(|namespace| command.name.starts_with(namespace))
+            && !self.restores_patch(edit, &name)
+        {
+            return Err("only branches, tags and notes can be pushed".to_owned());
         }
         if command.name.starts_with("refs/heads/") {
             let branch = name.branch().ok_or("invalid branch name")?;
@@ -288,7 +278,7 @@ impl Push {
                 (true, Some(_)) => Err(
                     "protected branch: push another branch with -o patch=TITLE, and merge the patch",
                 ),
-                (true, None) if !self.person.may(Role::Admin, &self.repo) => {
+                (true, None) if !self.is_admin => {
                     Err("protected branch: only an administrator of the repository creates it")
                 }
                 _ if command.new.is_none() && branch == settings.default_branch => {
@@ -316,8 +306,17 @@ impl Push {
         }
     }
 
-    /// Opens, revises or closes the patch of a branch that has changed. Returns whether the transaction has room
-    /// for its event.
+    /// Whether an administrator gives an old patch its commits back, after the repository was cleared.
+    fn restores_patch(&self, edit: &Edit, name: &RefName) -> bool {
+        let number = name.as_str().split('/').nth(2).and_then(|number| number.parse().ok());
+        let is_old = |number| {
+            (1..=edit.row.last_number).contains(&number) && *name == RefName::of_patch(number)
+        };
+        self.is_admin && number.is_some_and(is_old) && !edit.refs.contains_key(name.as_str())
+    }
+
+    /// Opens, revises or closes the patch of a branch that has changed. Returns whether the transaction has
+    /// room for its event.
     async fn follow(
         &self,
         edit: &mut Edit,
@@ -329,24 +328,25 @@ impl Push {
             (Some(number), _, head) => {
                 let mut loaded = edit.load(ReviewKind::Patch, number).await?;
                 match head {
-                    Some(head) => edit.revise(&self.person, &mut loaded, head)?,
-                    None => edit.add(&self.person, &mut loaded, aspen_forge::Action::Close {})?,
+                    Some(head) => edit.revise(&self.actor, &mut loaded, head)?,
+                    None => edit.add(&self.actor, &mut loaded, aspen_forge::Action::Close {})?,
                 };
                 (if head.is_some() { "Updated" } else { "Closed" }, loaded.review.summary)
             }
-            (None, Some(wanted), Some(head)) => {
-                ("Opened", edit.open_patch(&self.person, wanted, head)?)
-            }
+            (None, Some(wanted), Some(head)) => (
+                "Opened",
+                edit.open_patch(
+                    &self.actor,
+                    wanted,
+                    &RefRow { oid: head, pusher: self.actor.clone() },
+                )?,
+            ),
             (None, _, _) => return Ok(true),
         };
         let (number, title) = (summary.number, &summary.title);
         report.notes.push(format!("{verb} patch {number}: {title}"));
         report.notes.extend(self.pages.iter().map(|pages| format!("  {pages}/patches/{number}")));
-        if tip.has_pipeline {
-            edit.tell_of_patch(&self.person, Cause::Patch, &summary)
-        } else {
-            Ok(true)
-        }
+        Ok(!tip.has_pipeline || edit.tell_of_patch(&self.actor, Cause::Patch, &summary))
     }
 }
 

@@ -5,17 +5,19 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use aspen_api::{ApiError, ErrorCode};
 use net_blobs::{BlobError, KeepOptions, Part};
 use net_disk::DiskUsage;
 use tempfile::TempDir;
 
+use crate::limits::{MAX_PUSH_BYTES, PACK_CHECK_BYTES_PER_SECOND, PACK_CHECK_TIME};
 use crate::rows::{BLOB_NAME, PackRow};
 use crate::{Answer, Forge, Git, file_error, invalid, on_disk, unavailable};
 
-/// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless faults
-/// that old versions of git left in many histories.
+/// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless
+/// faults that old versions of git left in many histories.
 const STRICT: &str = "--strict=badDate=ignore,badEmail=ignore,badName=ignore,badTimezone=ignore,\
     missingEmail=ignore,missingNameBeforeEmail=ignore,missingSpaceBeforeDate=ignore,\
     missingSpaceBeforeEmail=ignore,zeroPaddedDate=ignore,zeroPaddedFilemode=ignore";
@@ -33,10 +35,15 @@ pub(crate) struct NewPack {
     pub(crate) objects: Quarantine,
 }
 
-/// `StorageFull` unless so many bytes leave the store as much room as blobs leave it.
-pub(crate) fn ensure_room(folder: &Path, bytes: u64) -> io::Result<()> {
-    let disk = DiskUsage::of(folder)?;
-    disk.ensure_room(bytes.saturating_add(2 * disk.low_bytes()))
+/// Bytes that the forge may write to the disk of a path. It leaves the store as much room as blobs leave it.
+fn room(path: &Path) -> io::Result<u64> {
+    let disk = DiskUsage::of(path)?;
+    Ok(disk.available_bytes.saturating_sub(3 * disk.low_bytes()))
+}
+
+/// `StorageFull` unless the forge may write so many bytes.
+pub(crate) fn ensure_room(path: &Path, bytes: u64) -> io::Result<()> {
+    if bytes <= room(path)? { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
 }
 
 fn blob_error(error: BlobError) -> ApiError {
@@ -68,13 +75,6 @@ impl Quarantine {
         self.folder.path().join(name)
     }
 
-    /// Adds the objects of a pack. A delta in it may have its base in the cache.
-    async fn index(&self, pack: &Path, checks: &[&str]) -> Answer<()> {
-        let arguments = ["index-pack", "--stdin", "--fix-thin"].iter().chain(checks);
-        let call = self.git.call(arguments).input_file(File::open(pack).map_err(file_error)?);
-        call.for_packs().bytes().await.map(drop)
-    }
-
     /// Adds the objects of a pack that the cluster has.
     pub(crate) async fn fetch(&self, forge: &Forge, pack: PackRow) -> Answer<()> {
         let path = self.file("fetched");
@@ -86,19 +86,32 @@ impl Quarantine {
                  for good, run \"aspen-cli repo clear\" and push from a clone"
             ))
         })?;
-        self.index(&path, &[]).await
+        let call = self.git.call(["index-pack", "--stdin"]).for_packs();
+        call.input_file(File::open(path).map_err(file_error)?).bytes().await.map(drop)
     }
 
-    /// Checks a new pack, adds its objects, and stores it as a blob. `INVALID_REQUEST` if git rejects it.
-    pub(crate) async fn admit(self, forge: &Forge, pack: &Path) -> Answer<NewPack> {
-        let checked = async {
-            self.index(pack, &[STRICT]).await.map_err(|error| match error.code {
-                ErrorCode::InternalError => invalid(error.message),
-                _ => error,
-            })
-        };
-        let ((), row) = tokio::try_join!(checked, forge.store_pack(pack))?;
-        Ok(NewPack { row, objects: self })
+    /// Checks a new pack and adds its objects. `INVALID_REQUEST` if git rejects it.
+    pub(crate) async fn check(&self, pack: &Path) -> Answer<()> {
+        let file = File::open(pack).map_err(file_error)?;
+        let seconds = file.metadata().map_err(file_error)?.len() / PACK_CHECK_BYTES_PER_SECOND;
+        let room = room(pack).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
+        let call =
+            self.git.call(["index-pack", "--stdin", "--fix-thin", STRICT]).for_new_pack(room);
+        let call = call.input_file(file).within(PACK_CHECK_TIME + Duration::from_secs(seconds));
+        call.bytes().await.map_err(|error| match error.code {
+            ErrorCode::InternalError => invalid(error.message),
+            _ => error,
+        })?;
+        fs::remove_file(pack).map_err(file_error)
+    }
+
+    /// Stores the pack that was checked, as git has completed it: with the bases of all its deltas. Whether git
+    /// can complete the client's pack depends on the cache, so another node might fail to.
+    pub(crate) async fn store(self, forge: &Forge) -> Answer<NewPack> {
+        let index = self.indexes().map_err(file_error)?.pop();
+        let pack =
+            index.ok_or_else(|| unavailable("git has written no pack"))?.with_extension("pack");
+        Ok(NewPack { row: forge.store_pack(&pack).await?, objects: self })
     }
 
     /// The packs in it, each by its index file.

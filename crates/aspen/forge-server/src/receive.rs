@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_forge::{Oid, RepoName};
+use aspen_forge::{Oid, RepoName, Role};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use tokio::io::AsyncWriteExt;
@@ -156,6 +156,7 @@ pub(crate) async fn receive(
     body: impl Stream<Item = Answer<Bytes>> + Unpin,
     turn: Turn,
 ) -> Answer<impl Stream<Item = Answer<Bytes>> + Send + 'static> {
+    let (actor, is_admin) = (person.actor()?, person.may(Role::Admin, &repo));
     let mut reader = Reader::new(body);
     let arrived = timeout(GIT_PACK_TIME, async {
         let head = Head::read(&mut reader).await?;
@@ -178,7 +179,7 @@ pub(crate) async fn receive(
         let _turn = turn;
         let report = match spooled {
             Ok((id, objects)) => {
-                Push { forge, repo, id, person, pages, is_atomic }
+                Push { forge, repo, id, actor, is_admin, pages, is_atomic }
                     .run(&commands, &options, objects)
                     .await
             }

@@ -11,8 +11,9 @@ use aspen_forge::{Action, Repo, Review, ReviewKind, SignedChange, Summary};
 
 use crate::edit::{Edit, overtaken, patiently};
 use crate::limits::{MAX_EDIT_ATTEMPTS, MAX_LISTED_ROWS};
+use crate::person::Actor;
 use crate::steps::checked_title;
-use crate::{Answer, Cause, Forge, Person, merge, not_found, rows};
+use crate::{Answer, Cause, Forge, merge, not_found, rows};
 
 /// A review that is being changed.
 pub(crate) struct Loaded {
@@ -78,7 +79,7 @@ impl Forge {
 
     pub(crate) async fn open_issue(
         self: &Arc<Self>,
-        person: &Person,
+        actor: &Actor,
         OpenIssue { repo, title, text }: &OpenIssue,
         nonce: u64,
     ) -> Answer<Summary> {
@@ -88,7 +89,7 @@ impl Forge {
                 return Ok(edit.load(ReviewKind::Issue, number).await?.review.summary);
             }
             let action = Action::OpenIssue { title: checked_title(title)?, text: text.clone() };
-            let summary = edit.open_review(person, action)?;
+            let summary = edit.open_review(actor, action)?;
             if edit.commit(&mut None).await? {
                 return Ok(summary);
             }
@@ -98,7 +99,7 @@ impl Forge {
 
     pub(crate) async fn open_patch(
         self: &Arc<Self>,
-        person: &Person,
+        actor: &Actor,
         request: &OpenPatch,
         nonce: u64,
     ) -> Answer<Summary> {
@@ -109,9 +110,9 @@ impl Forge {
             }
             edit.load_refs().await?;
             edit.ensure_no_open_patch(&request.branch).await?;
-            let head = edit.branch(&request.branch)?;
-            let summary = edit.open_patch(person, request, head)?;
-            edit.tell_of_patch(person, Cause::Patch, &summary)?;
+            let head = edit.pushed(&request.branch).await?;
+            let summary = edit.open_patch(actor, request, &head)?;
+            edit.tell_of_patch(&head.pusher, Cause::Patch, &summary);
             if edit.commit(&mut None).await? {
                 return Ok(summary);
             }
@@ -121,11 +122,10 @@ impl Forge {
 
     pub(crate) async fn change_review(
         self: &Arc<Self>,
-        person: &Person,
+        actor: &Actor,
         request: &ChangeReview,
         nonce: u64,
     ) -> Answer<Summary> {
-        person.holder()?;
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, &request.repo, nonce).await?;
             let mut loaded = edit.load(request.kind, request.number).await?;
@@ -136,12 +136,12 @@ impl Forge {
             match &request.step {
                 Step::Comment { text, place } => {
                     let line = place.as_ref().map(|place| (place.path.clone(), place.line));
-                    edit.comment(person, &mut loaded, text, line).await?;
+                    edit.comment(actor, &mut loaded, text, line).await?;
                 }
-                Step::Close {} => edit.close(person, &mut loaded)?,
-                Step::Reopen {} => edit.reopen(person, &mut loaded).await?,
+                Step::Close {} => edit.close(actor, &mut loaded)?,
+                Step::Reopen {} => edit.reopen(actor, &mut loaded).await?,
                 Step::Approve { commit } => {
-                    edit.approve(person, &mut loaded, commit.as_deref()).await?
+                    edit.approve(actor, &mut loaded, commit.as_deref()).await?;
                 }
                 Step::Merge { strategy, commit, message, should_delete_branch } => {
                     let how = merge::How {
@@ -150,7 +150,7 @@ impl Forge {
                         message: message.as_deref(),
                         should_delete_branch: *should_delete_branch,
                     };
-                    pack = merge::merge(&mut edit, person, &mut loaded, &how).await?;
+                    pack = merge::merge(&mut edit, actor, &mut loaded, &how).await?;
                 }
             }
             if !edit.has_writes() || edit.commit(&mut pack).await? {

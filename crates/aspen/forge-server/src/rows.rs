@@ -1,11 +1,11 @@
-//! The rows of the forge in the store. Numbers in keys have 16 hexadecimal digits. ID is the id of a repository,
-//! and CONTENT the id of its content.
+//! The rows of the forge in the store. Numbers in keys have 16 hexadecimal digits. ID is the id of a
+//! repository, and CONTENT the id of its content.
 //!
 //! ```text
 //! forge:repo/NAME                     a repository (RepoRow)
-//! forge:pack/CONTENT/SEQUENCE         a pack (PackRow). It may need objects of earlier packs.
+//! forge:pack/CONTENT/SEQUENCE         a pack (PackRow). Its objects may refer to those of earlier packs.
 //! forge:lfs/CONTENT/SHA256            the blob of an object of Git LFS (Part)
-//! forge:in/CONTENT/ref/REF            the object that a ref names
+//! forge:in/CONTENT/ref/REF            the object that a ref names (RefRow)
 //! forge:in/ID/change/NUMBER/CHANGE    a signed change of a review
 //! forge:in/ID/issue/NUMBER            the fold of an issue's changes, for lists (Summary); also patch/NUMBER
 //! forge:in/ID/open/BRANCH             the number of the branch's open patch
@@ -16,13 +16,14 @@
 use aspen_api::codec::Wire;
 use aspen_api::kv::{BatchRead, Consistency, Item, KeyValue, ScanKeys};
 use aspen_api::{Key, KeyRange, KeyValueStore, Prefix, Request, Revision, record};
-use aspen_forge::{Branch, ChangeId, Repo, RepoId, RepoName, ReviewKind};
+use aspen_forge::{Branch, ChangeId, Oid, Repo, RepoId, RepoName, ReviewKind};
 use aspen_part::{AnyStore, Referrer};
 use net_blobs::{BlobHash, Part};
 
 use crate::Answer;
 use crate::edit::patiently;
 use crate::limits::REMEMBERED_EDITS;
+use crate::person::Actor;
 
 /// The name that keeps the blobs of packs and of LFS objects.
 pub(crate) const BLOB_NAME: &str = "git";
@@ -52,6 +53,14 @@ record! {
         pub last_number: u64,
         /// The newest changes, oldest first.
         pub receipts: Vec<Receipt> [REMEMBERED_EDITS],
+    }
+
+    /// A ref.
+    pub struct RefRow {
+        /// Its object.
+        pub oid: Oid,
+        /// Who has set it. A patch that somebody else opens for the branch has this person's rights.
+        pub pusher: Actor,
     }
 
     /// A pack.
@@ -202,7 +211,7 @@ pub(crate) async fn packs_after(
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use aspen_forge::{Oid, RepoSettings};
+    use aspen_forge::RepoSettings;
 
     use super::*;
     use crate::{Cause, Event};
@@ -234,6 +243,11 @@ mod tests {
         assert_eq!(
             PackRow { blob: BlobHash([7; 32]), bytes: 5 }.to_bytes(),
             [&[7; 32][..], &[5]].concat()
+        );
+        let pusher = Actor { name: "x".parse().unwrap(), may_run_commands: true };
+        assert_eq!(
+            RefRow { oid: Oid([9; 20]), pusher }.to_bytes(),
+            [&[9; 20][..], b"\x01x\x01"].concat()
         );
         let event = Event {
             repo: name,

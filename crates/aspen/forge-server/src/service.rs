@@ -116,15 +116,15 @@ fn review_routes(routes: Routes, forge: &Arc<Forge>) -> Routes {
     routes
         .on(forge, |forge, caller, request: OpenIssue| async move {
             let person = forge.admit(&caller, Role::Write, &request.repo).await?;
-            forge.open_issue(&person, &request, nonce(&caller)).await
+            forge.open_issue(&person.actor()?, &request, nonce(&caller)).await
         })
         .on(forge, |forge, caller, request: OpenPatch| async move {
             let person = forge.admit(&caller, Role::Write, &request.repo).await?;
-            forge.open_patch(&person, &request, nonce(&caller)).await
+            forge.open_patch(&person.actor()?, &request, nonce(&caller)).await
         })
         .on(forge, |forge, caller, request: ChangeReview| async move {
             let person = forge.admit(&caller, Role::Write, &request.repo).await?;
-            forge.change_review(&person, &request, nonce(&caller)).await
+            forge.change_review(&person.actor()?, &request, nonce(&caller)).await
         })
         .on(forge, |forge, caller, request: GetReview| async move {
             forge.admit(&caller, Role::Read, &request.repo).await?;

@@ -3,6 +3,7 @@
 //! Invariant: the summary of a review, the index of open patches and the counts of the repository change in the
 //! transaction that stores the change.
 
+use aspen_api::ApiError;
 use aspen_api::codec::Wire;
 use aspen_forge::limits::{MAX_REVIEW_BYTES, MAX_REVIEW_CHANGES};
 use aspen_forge::requests::OpenPatch;
@@ -11,9 +12,11 @@ use aspen_forge::{
 };
 
 use crate::edit::Edit;
+use crate::person::Actor;
 use crate::repos::one_line;
 use crate::reviews::Loaded;
-use crate::{Answer, Cause, Event, Person, conflict, invalid, not_found, rows, too_large};
+use crate::rows::RefRow;
+use crate::{Answer, Cause, Event, conflict, invalid, not_found, rows, too_large};
 
 pub(crate) fn checked_title(title: &str) -> Answer<String> {
     one_line("title", title)?;
@@ -49,9 +52,19 @@ impl Edit {
 
     /// The commit of a branch, once the refs are loaded.
     pub(crate) fn branch(&self, branch: &Branch) -> Answer<Oid> {
-        let missing =
-            || not_found(format!("{} has no branch {branch}; push it first", self.row.repo.name));
-        self.refs.get(branch.to_ref().as_str()).copied().ok_or_else(missing)
+        self.refs.get(branch.to_ref().as_str()).copied().ok_or_else(|| self.missing(branch))
+    }
+
+    /// The commit of a branch as it was read, and who has pushed it.
+    pub(crate) async fn pushed(&self, branch: &Branch) -> Answer<RefRow> {
+        let key = rows::git_ref(self.row.repo.content_id, branch.to_ref().as_str());
+        let found =
+            rows::read_all(&self.forge.site.store, vec![key], Some(self.revision())).await?.pop();
+        Ok(RefRow::from_newer(found.flatten().ok_or_else(|| self.missing(branch))?.value)?)
+    }
+
+    fn missing(&self, branch: &Branch) -> ApiError {
+        not_found(format!("{} has no branch {branch}; push it first", self.row.repo.name))
     }
 
     /// The number of the open patch of each branch.
@@ -98,21 +111,21 @@ impl Edit {
         }
     }
 
-    fn change(&self, person: &Person, review: Option<&Review>, action: Action) -> Answer<Change> {
+    fn change(&self, actor: &Actor, review: Option<&Review>, action: Action) -> Change {
         let site = &self.forge.site;
-        Ok(Change {
+        Change {
             repo: self.row.repo.id,
             number: review.map_or(self.row.last_number + 1, |review| review.summary.number),
             parents: review.map(|review| review.tips.clone()).unwrap_or_default(),
-            author: person.holder()?.clone(),
+            author: actor.name.clone(),
             time_ms: site.member.wall_ms(),
             signer: site.mesh.entity_id(),
             action,
-        })
+        }
     }
 
-    pub(crate) fn open_review(&mut self, person: &Person, action: Action) -> Answer<Summary> {
-        let change = self.change(person, None, action)?;
+    pub(crate) fn open_review(&mut self, actor: &Actor, action: Action) -> Answer<Summary> {
+        let change = self.change(actor, None, action);
         change.check()?;
         let summary =
             Review::open(&change).ok_or_else(|| invalid("the change opens no review"))?.summary;
@@ -124,9 +137,9 @@ impl Edit {
     /// Opens a patch for a branch that has none. After an error the edit is unchanged.
     pub(crate) fn open_patch(
         &mut self,
-        person: &Person,
+        actor: &Actor,
         new: &OpenPatch,
-        head: Oid,
+        RefRow { oid: head, pusher }: &RefRow,
     ) -> Answer<Summary> {
         let base = new.base.as_ref().unwrap_or(&self.row.repo.settings.default_branch).clone();
         if base == new.branch {
@@ -137,17 +150,26 @@ impl Edit {
         self.branch(&base)?;
         let (title, text, branch) =
             (checked_title(&new.title)?, new.text.clone(), new.branch.clone());
-        let summary =
-            self.open_review(person, Action::OpenPatch { title, text, base, branch, head })?;
-        self.set_ref(&RefName::of_patch(summary.number), Some(head));
+        let summary = self.open_review(
+            actor,
+            Action::OpenPatch {
+                title,
+                text,
+                base,
+                branch,
+                head: *head,
+                pusher: pusher.name.clone(),
+            },
+        )?;
+        self.set_ref(pusher, &RefName::of_patch(summary.number), Some(*head));
         Ok(summary)
     }
 
-    /// Adds a change to a review, unless it has no effect. Returns whether it has one. After an error the edit is
-    /// unchanged.
+    /// Adds a change to a review, unless it has no effect. Returns whether it has one. After an error the edit
+    /// is unchanged.
     pub(crate) fn add(
         &mut self,
-        person: &Person,
+        actor: &Actor,
         loaded: &mut Loaded,
         action: Action,
     ) -> Answer<bool> {
@@ -166,7 +188,7 @@ impl Edit {
                 "{kind} {number} is too long; close it, and open a new one"
             )));
         }
-        let change = self.change(person, Some(&loaded.review), action)?;
+        let change = self.change(actor, Some(&loaded.review), action);
         change.check()?;
         let mut review = loaded.review.clone();
         if !review.apply(&change) {
@@ -178,17 +200,12 @@ impl Edit {
     }
 
     /// Gives an open patch a new head. Returns whether it had another one.
-    pub(crate) fn revise(
-        &mut self,
-        person: &Person,
-        loaded: &mut Loaded,
-        head: Oid,
-    ) -> Answer<bool> {
-        let is_new = self.add(person, loaded, Action::Revise { head })?;
+    pub(crate) fn revise(&mut self, actor: &Actor, loaded: &mut Loaded, head: Oid) -> Answer<bool> {
+        let is_new = self.add(actor, loaded, Action::Revise { head })?;
         let name = RefName::of_patch(loaded.review.summary.number);
         // A cleared repository lacks the ref of an unchanged patch too.
         if self.refs.get(name.as_str()) != Some(&head) {
-            self.set_ref(&name, Some(head));
+            self.set_ref(actor, &name, Some(head));
         }
         Ok(is_new)
     }
@@ -196,12 +213,12 @@ impl Edit {
     /// The event about a commit of a ref, which had the object `before`.
     pub(crate) fn event(
         &self,
-        person: &Person,
+        actor: &Actor,
         (cause, patch): (Cause, Option<u64>),
         (ref_name, before): (RefName, Option<Oid>),
         commit: Oid,
-    ) -> Answer<Event> {
-        Ok(Event {
+    ) -> Event {
+        Event {
             repo: self.row.repo.name.clone(),
             repo_id: self.row.repo.id,
             cause,
@@ -209,28 +226,23 @@ impl Edit {
             before,
             commit,
             patch,
-            actor: person.holder()?.clone(),
-            may_run_commands: person.may_run_commands(),
+            actor: actor.name.clone(),
+            may_run_commands: actor.may_run_commands,
             time_ms: self.forge.site.member.wall_ms(),
-        })
+        }
     }
 
     /// Tells pipelines of the head of a patch. Returns whether the transaction has room for that.
-    pub(crate) fn tell_of_patch(
-        &mut self,
-        person: &Person,
-        cause: Cause,
-        summary: &Summary,
-    ) -> Answer<bool> {
-        let Some(patch) = &summary.patch else { return Ok(true) };
+    pub(crate) fn tell_of_patch(&mut self, actor: &Actor, cause: Cause, summary: &Summary) -> bool {
+        let Some(patch) = &summary.patch else { return true };
         let base = (patch.base.to_ref(), self.branch(&patch.base).ok());
-        let event = self.event(person, (cause, Some(summary.number)), base, patch.head)?;
-        Ok(self.tell(&event))
+        let event = self.event(actor, (cause, Some(summary.number)), base, patch.head);
+        self.tell(&event)
     }
 
     pub(crate) async fn comment(
         &mut self,
-        person: &Person,
+        actor: &Actor,
         loaded: &mut Loaded,
         text: &str,
         place: Option<(String, u32)>,
@@ -251,48 +263,60 @@ impl Edit {
                 Some(Line { commit: patch.head, path, number })
             }
         };
-        self.add(person, loaded, Action::Comment { text: text.to_owned(), line }).map(drop)
+        self.add(actor, loaded, Action::Comment { text: text.to_owned(), line }).map(drop)
     }
 
-    pub(crate) fn close(&mut self, person: &Person, loaded: &mut Loaded) -> Answer<()> {
+    pub(crate) fn close(&mut self, actor: &Actor, loaded: &mut Loaded) -> Answer<()> {
         match loaded.review.summary.state {
             State::Merged => {
                 Err(conflict(format!("patch {} is merged", loaded.review.summary.number)))
             }
-            State::Open | State::Closed => self.add(person, loaded, Action::Close {}).map(drop),
+            State::Open | State::Closed => self.add(actor, loaded, Action::Close {}).map(drop),
         }
     }
 
-    pub(crate) async fn reopen(&mut self, person: &Person, loaded: &mut Loaded) -> Answer<()> {
+    pub(crate) async fn reopen(&mut self, actor: &Actor, loaded: &mut Loaded) -> Answer<()> {
         let summary = &loaded.review.summary;
         let branch = match (summary.state, &summary.patch) {
             (State::Merged, _) => {
                 return Err(conflict(format!("patch {} is merged", summary.number)));
             }
             (State::Open, _) => return Ok(()),
-            (State::Closed, None) => return self.add(person, loaded, Action::Reopen {}).map(drop),
+            (State::Closed, None) => return self.add(actor, loaded, Action::Reopen {}).map(drop),
             (State::Closed, Some(patch)) => patch.branch.clone(),
         };
         self.load_refs().await?;
         self.ensure_no_open_patch(&branch).await?;
-        let head = self.branch(&branch)?;
-        self.add(person, loaded, Action::Reopen {})?;
-        if self.revise(person, loaded, head)? {
-            self.tell_of_patch(person, Cause::Patch, &loaded.review.summary)?;
+        let RefRow { oid, pusher } = self.pushed(&branch).await?;
+        self.add(actor, loaded, Action::Reopen {})?;
+        if self.revise(&pusher, loaded, oid)? {
+            self.tell_of_patch(&pusher, Cause::Patch, &loaded.review.summary);
         }
         Ok(())
     }
 
     pub(crate) async fn approve(
         &mut self,
-        person: &Person,
+        actor: &Actor,
         loaded: &mut Loaded,
         commit: Option<&str>,
     ) -> Answer<()> {
-        let head = open_patch(&loaded.review.summary, commit)?.head;
+        let Patch { head, pusher, .. } = open_patch(&loaded.review.summary, commit)?.clone();
+        // The person may have read an earlier commit, and an approval gives pipelines their secrets.
+        let was_revised = loaded
+            .review
+            .timeline
+            .iter()
+            .any(|entry| matches!(entry.action, Action::Revise { .. }));
+        if commit.is_none() && was_revised && pusher.person() != actor.name.person() {
+            return Err(conflict(format!(
+                "the patch has changed since it was opened: {pusher} pushed {head:.12}. If you have reviewed that \
+                 commit, add --commit {head:.12}"
+            )));
+        }
         self.load_refs().await?;
-        if self.add(person, loaded, Action::Approve { head })? {
-            self.tell_of_patch(person, Cause::Approval, &loaded.review.summary)?;
+        if self.add(actor, loaded, Action::Approve { head })? {
+            self.tell_of_patch(actor, Cause::Approval, &loaded.review.summary);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The tokens that members have signed for people.
 //!
-//! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name, and they
-//! stay valid after the node that signed them has left the cluster.
+//! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name, and
+//! they stay valid after the node that signed them has left the cluster.
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Lifetime, WriteOperation};
@@ -77,9 +77,9 @@ impl Forge {
         }
         if !capabilities
             .iter()
-            .all(|own| matches!(own, Capability::Repo { .. } | Capability::Shell {}))
+            .all(|own| matches!(own, Capability::Repo { .. } | Capability::Pipelines {}))
         {
-            return Err(invalid("a member signs only roles in repositories, and shell"));
+            return Err(invalid("a member signs only roles in repositories, and pipelines"));
         }
         let (issuer, now) = (self.site.mesh.entity_id(), self.site.member.wall_ms() / 1_000);
         let claims =

@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use crate::quarantine::Quarantine;
 use crate::rows::{self, PackRow, RepoRow};
-use crate::{Answer, Forge, file_error, on_disk, random, unavailable};
+use crate::{Answer, Forge, Git, GitOutput, file_error, on_disk, random, unavailable};
 
 /// Time between two looks for the caches of removed repositories.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(600);
@@ -104,7 +104,29 @@ pub(crate) async fn run(forge: Arc<Forge>) {
             }
         }
     });
-    tokio::join!(chores, evictions, removals);
+    tokio::join!(chores, evictions, removals, check_suspects(&forge));
+}
+
+/// Removes a cache in which git has failed, if it has lost objects. The next reader builds it again.
+async fn check_suspects(forge: &Forge) {
+    let mut suspect = forge.program.suspect.subscribe();
+    while suspect.changed().await.is_ok() {
+        let (folder, begun) = (suspect.borrow_and_update().clone(), Instant::now());
+        let git = Git { program: forge.program.clone(), folder: folder.clone(), quarantine: None };
+        let checked =
+            git.call(["fsck", "--connectivity-only", "--no-dangling"]).for_packs().run().await;
+        if let Ok(Err(error)) = checked.map(GitOutput::checked)
+            && error.code == ErrorCode::InternalError
+            && let Some(Position { name, .. }) = Position::read(&folder)
+        {
+            tracing::warn!(repo = %name, %error, "the cache of a repository is damaged, and will be built again");
+            let _lock = forge.lock(&name).await;
+            // The error is logged, and the next failure of git leads here again.
+            let _ = on_disk(move || cache::remove(&folder)).await;
+        }
+        // Any reader can make git fail, so checks get a tenth of the time.
+        sleep(9 * begun.elapsed()).await;
+    }
 }
 
 fn ignore_removal(error: aspen_api::ApiError) -> Answer<()> {
@@ -155,8 +177,8 @@ fn object_ids(indexes: &[PathBuf]) -> io::Result<BTreeSet<Vec<u8>>> {
     Ok(ids)
 }
 
-/// Replaces the newest packs with one that has the same objects, under the sequence number of the last. So a cache
-/// that has these packs needs nothing, and any other cache fetches the new pack.
+/// Replaces the newest packs with one that has the same objects, under the sequence number of the last. So a
+/// cache that has these packs needs nothing, and any other cache fetches the new pack.
 pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     let edit = Edit::begin(forge, name, random()).await?;
     let (git, id, store) = (edit.sync().await?, edit.row.repo.content_id, &forge.site.store);

@@ -1,8 +1,8 @@
 //! Signed changes of issues and patches.
 //!
 //! A node signs a change for the holder of a token: Ed25519 (RFC 8032) over `aspen-review-v1` and the encoded
-//! change. The id of a change is the BLAKE3 hash of the same bytes. A change names its repository and its review,
-//! so it counts nowhere else.
+//! change. The id of a change is the BLAKE3 hash of the same bytes. A change names its repository and its
+//! review, so it counts nowhere else.
 
 use core::fmt;
 
@@ -55,6 +55,8 @@ choice! {
             branch: Branch,
             /// Its newest commit.
             head: Oid,
+            /// Who pushed that commit.
+            pusher: Holder,
         } = 1,
         /// Adds a comment, also to a review that is closed or merged.
         Comment {
@@ -63,7 +65,7 @@ choice! {
             /// The line of a patch that it is about.
             line: Option<Line>,
         } = 2,
-        /// Gives an open patch another head, and ends its approvals.
+        /// Gives an open patch another head, and ends its approvals. Its author is who pushed that commit.
         Revise {
             /// The new head.
             head: Oid,

@@ -2,8 +2,8 @@
 //!
 //! An issue or a patch is a review. Its state is the fold of its signed changes ([`Review::fold`]).
 //!
-//! Invariants: nothing here performs I/O or reads a clock; a name that exists as a value is valid, and is safe as
-//! a part of a key, a path, a URL or an argument of git.
+//! Invariants: nothing here performs I/O or reads a clock; a name that exists as a value is valid, and is safe
+//! as a part of a key, a path, a URL or an argument of git.
 
 mod change;
 pub mod limits;

@@ -1,8 +1,9 @@
 //! What users ask the forge. The leader answers. Git itself speaks HTTP, to any member.
 //!
 //! The forge checks rights itself, also on a node that needs no tokens: a request with a token may do what the
-//! token allows. A request without a token, where the node takes one, may read and administer. Changes of reviews
-//! always need a token, since they are signed for its holder (`UNAUTHORIZED`). A missing role is `FORBIDDEN`.
+//! token allows. A request without a token, where the node takes one, may read and administer. Changes of
+//! reviews always need a token, since they are signed for its holder (`UNAUTHORIZED`). A missing role is
+//! `FORBIDDEN`.
 
 use aspen_api::kv::Consistency;
 use aspen_api::limits::MAX_TOKEN_CAPABILITIES;
@@ -33,7 +34,8 @@ choice! {
         Reopen {} = 2,
         /// Approves a patch.
         Approve {
-            /// The start of the id of the commit that was reviewed. `CONFLICT` if the patch has another head.
+            /// The start of the id of the commit that was reviewed. `CONFLICT` if the patch has another head,
+            /// or if this is absent and another person has revised the patch.
             commit: Option<String> [40],
         } = 3,
         /// Merges a patch. `CONFLICT` if files conflict, or if approvals are missing.
@@ -141,7 +143,8 @@ record! {
 
 /// The service of the mesh that carries git's protocol; see [`OpenGit`].
 pub const GIT_SERVICE: &str = "aspen.git";
-/// Its duplex method. Messages are bytes: first the encoded [`OpenGit`], and an empty one at the end of the input.
+/// Its duplex method. Messages are bytes: first the encoded [`OpenGit`], and an empty one at the end of the
+/// input.
 pub const GIT_METHOD: &str = "connect";
 
 const READ: Kind = Kind::Read(Consistency::Linearizable);
@@ -303,7 +306,7 @@ request! {
     pub struct IssueToken {
         /// The name of its holder.
         pub holder: String [MAX_HOLDER_NAME_BYTES],
-        /// What it allows: roles in repositories, and `shell`.
+        /// What it allows: roles in repositories, and `pipelines`.
         pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
         /// How long it is valid, in seconds; at most five years.
         pub ttl_seconds: u64,
@@ -332,8 +335,8 @@ request! {
     kind: |_| Kind::Node;
     needs: |_| Needs::AnyToken;
 
-    /// Removes all refs and objects of a repository, and keeps its settings and reviews. It needs no pack, so it
-    /// also works after packs were lost. Needs the role `admin`.
+    /// Removes all refs and objects of a repository, and keeps its settings and reviews. It needs no pack, so
+    /// it also works after packs were lost. Needs the role `admin`.
     pub struct ClearRepo {
         /// The repository.
         pub name: RepoName,

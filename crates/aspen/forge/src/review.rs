@@ -181,8 +181,8 @@ impl Review {
         let (title, text, patch) = match change.action.clone() {
             _ if !change.parents.is_empty() => return None,
             Action::OpenIssue { title, text } => (title, text, None),
-            Action::OpenPatch { title, text, base, branch, head } => {
-                let (pusher, approvals) = (change.author.clone(), Vec::new());
+            Action::OpenPatch { title, text, base, branch, head, pusher } => {
+                let approvals = Vec::new();
                 (title, text, Some(Patch { base, branch, head, pusher, approvals, merged: None }))
             }
             _ => return None,

@@ -1,5 +1,5 @@
-//! A store whose type is hidden. A large system that uses it needs no type parameter, and is compiled once, in its
-//! own crate.
+//! A store whose type is hidden. A large system that uses it needs no type parameter, and is compiled once, in
+//! its own crate.
 
 use std::sync::Arc;
 

@@ -10,14 +10,15 @@ fn a_role_covers_lower_roles_in_one_repository_or_in_a_team() {
     let contains = |outer: &str, inner: &str| capability(outer).contains(&capability(inner));
     assert_eq!(capability("repo-write:Team/App").to_string(), "repo-write:team/app");
     assert!(contains("admin", "repo-admin:") && contains("repo-admin:", "repo-read:team/"));
-    assert!(contains("repo-write:team/", "repo-write:team/app"));
+    assert!(contains("repo-write:team/", "repo-write:team/app") && contains("shell", "pipelines"));
     for (outer, inner) in [
         ("repo-read:", "repo-write:team/app"),
         ("repo-write:", "repo-admin:team/app"),
         ("repo-admin:team/app", "repo-read:team/app2"),
         ("repo-admin:team/app", "repo-read:team/"),
         ("repo-admin:team", "repo-read:team/app"),
-        ("repo-admin:", "shell"),
+        ("repo-admin:", "pipelines"),
+        ("pipelines", "shell"),
         ("repo-admin:", "read:"),
         ("full:", "repo-read:"),
     ] {

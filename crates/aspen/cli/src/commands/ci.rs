@@ -74,7 +74,7 @@ With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C 
         #[arg(short, long)]
         follow: bool,
     },
-    /// Start a run, whatever the triggers say. Needs the capability shell.
+    /// Start a run, whatever the triggers say. Needs the capability pipelines.
     #[command(
         after_help = "Examples:\n  aspen-cli ci run team/app\n  aspen-cli ci run team/app v1.0 --follow"
     )]
@@ -92,7 +92,7 @@ With --follow, the exit code is 0 only if the run, or the job, succeeds. Ctrl-C 
     /// Stop a run.
     #[command(after_help = "Example:\n  aspen-cli ci cancel team/app/12")]
     Cancel(Named),
-    /// Start a new run for the commit of a finished or blocked run. Needs the capability shell.
+    /// Start a new run for the commit of a finished or blocked run. Needs the capability pipelines.
     #[command(after_help = "Example:\n  aspen-cli ci rerun team/app/12 --follow")]
     Rerun {
         #[command(flatten)]

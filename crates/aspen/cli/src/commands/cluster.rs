@@ -255,7 +255,7 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<Outc
                 guard::voters(client, &members).await?;
                 let stays =
                     |node: &ClusterMember| !node.is_voter || members.contains(&node.node_id);
-                guard::logs(client, stays).await?;
+                guard::data(client, stays).await?;
             }
             if plan.dry_run {
                 return change::with_voters(client, &members).await;
@@ -276,7 +276,7 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<Outc
         ClusterCommand::Expunge { node_id, force, plan } => {
             if !force {
                 guard::expunged(client, node_id).await?;
-                guard::logs(client, |node| node.node_id != node_id).await?;
+                guard::data(client, |node| node.node_id != node_id).await?;
             }
             if plan.dry_run {
                 return change::without(client, node_id).await;

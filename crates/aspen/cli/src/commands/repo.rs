@@ -76,9 +76,9 @@ Examples:
     },
     /// Remove all commits, branches and tags of a repository. Its issues, patches and settings stay.
     #[command(after_help = "\
-Example, to drop a leaked password from the history, or to refill a repository after a restore:
+Example, to replace the history, or to refill a repository after a restore:
   aspen-cli repo clear team/app --yes
-  git push origin --all && git push origin --tags")]
+  git push -o ci=skip origin --all && git push -o ci=skip origin --tags")]
     Clear {
         /// The repository.
         name: RepoName,
@@ -89,7 +89,7 @@ Example, to drop a leaked password from the history, or to refill a repository a
     /// Create a token for a person, and print it. Needs the capability `admin` if the cluster requires tokens.
     #[command(after_help = "\
 Examples:
-  aspen-cli repo token alice --repo team/ --shell
+  aspen-cli repo token alice --repo team/ --pipelines
   aspen-cli repo token deploy --repo team/app --role read --expires-in 30d
 
 The person saves the token with \"aspen-cli repo login --with-token\", or gives it to git as the password.
@@ -160,9 +160,9 @@ pub(crate) struct TokenArguments {
     /// read: clone. write: also push, comment, approve and merge. admin: also create, configure and remove.
     #[arg(long, default_value = "write", value_parser = parse_role)]
     role: Role,
-    /// Let the person run commands on workers, in pipelines and in jobs.
+    /// Let the person's pushes and approvals start pipelines, which run commands on your workers.
     #[arg(long)]
-    shell: bool,
+    pipelines: bool,
     /// Time until it expires, like 12h or 30d.
     #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_life)]
     expires_in: Duration,
@@ -219,10 +219,10 @@ impl Settings {
 
 impl TokenArguments {
     fn request(self) -> IssueToken {
-        let Self { name, scopes, role, shell, expires_in } = self;
+        let Self { name, scopes, role, pipelines, expires_in } = self;
         let scopes = if scopes.is_empty() { vec![String::new()] } else { scopes };
         let roles = scopes.into_iter().map(|scope| Capability::Repo { role, scope });
-        let capabilities = roles.chain(shell.then_some(Capability::Shell {})).collect();
+        let capabilities = roles.chain(pipelines.then_some(Capability::Pipelines {})).collect();
         IssueToken { holder: name, capabilities, ttl_seconds: expires_in.as_secs() }
     }
 }

@@ -74,7 +74,8 @@ pub(crate) struct Issue {
     pub(crate) key_file: PathBuf,
     /// A capability: read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX for keys; log-read:PREFIX,
     /// log-write:PREFIX or log-full:PREFIX for logs; daemon:PREFIX; job:PREFIX, worker:PREFIX or shell for
-    /// jobs; repo-read:NAME, repo-write:NAME or repo-admin:NAME; admin or delegate. Repeat it for more.
+    /// jobs; repo-read:NAME, repo-write:NAME, repo-admin:NAME or pipelines; admin or delegate. Repeat it for
+    /// more.
     #[arg(long = "capability", value_name = "CAPABILITY", required = true)]
     pub(crate) capabilities: Vec<Capability>,
     /// Who may use it: an entity id, or `bearer` for any holder.

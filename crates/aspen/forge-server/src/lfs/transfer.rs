@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Reply, checked_oid, checked_size, find, missing, repo_name, visitor};
 use crate::edit::{overtaken, patiently, written_at};
 use crate::limits::{FORGE_RETRY_TIME, GIT_PACK_TIME, MAX_EDIT_ATTEMPTS};
-use crate::{Answer, Forge, conflict, invalid, rows, too_large, unavailable};
+use crate::{Answer, Forge, Person, conflict, invalid, rows, too_large, unavailable};
 
 type Named = Path<(String, String, String)>;
 
@@ -85,12 +85,17 @@ async fn record(forge: &Forge, repo: &Repo, oid: &str, data: Part) -> Answer<()>
     Err(overtaken())
 }
 
-async fn admit(forge: &Forge, path: &Named, headers: &HeaderMap, role: Role) -> Answer<Repo> {
+async fn admit(
+    forge: &Forge,
+    path: &Named,
+    headers: &HeaderMap,
+    role: Role,
+) -> Answer<(Repo, Person)> {
     let Path((team, name, oid)) = path;
     let (person, name) = (visitor(forge, headers).await?, repo_name(team, name)?);
     person.ensure(role, &name)?;
     checked_oid(oid)?;
-    forge.repo(&name).await
+    Ok((forge.repo(&name).await?, person))
 }
 
 pub(super) async fn upload(
@@ -99,8 +104,8 @@ pub(super) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let (repo, oid) = (admit(&forge, &path, &headers, Role::Write).await?, &path.2);
-    let _turn = forge.program.push_turn().await?;
+    let ((repo, person), oid) = (admit(&forge, &path, &headers, Role::Write).await?, &path.2);
+    let _turn = forge.program.push_turn(person.share()).await?;
     let (pieces, coming) = mpsc::channel(4);
     let stored = forge.store_blob(Pieces { coming, next: Bytes::new(), is_whole: false });
     let both = timeout(GIT_PACK_TIME, async { tokio::join!(pass(body, oid, pieces), stored) });
@@ -115,10 +120,10 @@ pub(super) async fn download(
     path: Named,
     headers: HeaderMap,
 ) -> Reply {
-    let repo = admit(&forge, &path, &headers, Role::Read).await?;
+    let (repo, person) = admit(&forge, &path, &headers, Role::Read).await?;
     let data =
         find(&forge, repo.content_id, &[&path.2]).await?.pop().flatten().ok_or_else(missing)?;
-    let turn = forge.program.fetch_turn().await?;
+    let turn = forge.program.fetch_turn(person.share()).await?;
     let mut rest = forge.site.blobs.read_range(data, 0..data.bytes).boxed();
     // Until the first piece is sent, the client can still hear why there is none.
     let first = rest.next().await.transpose().map_err(|error| {

@@ -57,7 +57,8 @@ pub(crate) async fn file(mut visit: Visit, words: &[&str]) -> Answer<Response> {
     }
     // The download may wait for its turn among the node's fetches. Other pages need not wait for it.
     drop((visit, start));
-    let stream = open.git.call(["cat-file", "blob", &entry.id.to_string()]).stream().await?;
+    let stream =
+        open.git.call(["cat-file", "blob", &entry.id.to_string()]).stream("raw files").await?;
     let response = respond(&place.path, kind, Body::from_stream(stream));
     Ok(([(header::CONTENT_LENGTH, entry.bytes)], response).into_response())
 }

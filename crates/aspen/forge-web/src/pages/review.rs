@@ -138,7 +138,7 @@ struct Talk<'a> {
     review: &'a Review,
     markdown: Markdown<'a>,
     /// The comments on each line of the patch's head, with their places in the timeline.
-    threads: BTreeMap<(Vec<u8>, u32), Vec<(usize, &'a Entry, &'a str)>>,
+    threads: BTreeMap<(Vec<u8>, u32), Thread<'a>>,
     in_diff: BTreeSet<usize>,
 }
 
@@ -231,3 +231,6 @@ fn event(visit: &Visit, index: usize, action: &Action) -> Markup {
         }
     }
 }
+
+/// The comments on one line: their places in the timeline, their entries and their texts.
+type Thread<'a> = Vec<(usize, &'a Entry, &'a str)>;

@@ -157,7 +157,7 @@ fn job_row(visit: &Visit, number: u64, job: &RunJob) -> Markup {
         job.worker.as_ref().map(|worker| format!("on {}", visible(worker))),
         (job.attempts > 1).then(|| format!("attempt {}", job.attempts)),
         job.allow_failure.then(|| "may fail".to_owned()),
-        job.lacks_secrets.then(|| "gets no secrets without an approval".to_owned()),
+        job.lacks_secrets.then(|| "gets no secrets in this run".to_owned()),
     ];
     html! {
         li {

@@ -24,7 +24,14 @@ pub(crate) fn opening() -> SignedChange {
     signed(
         "alice",
         &[],
-        Action::OpenPatch { title: "t".into(), text: "b".into(), base, branch, head: oid(0) },
+        Action::OpenPatch {
+            title: "t".into(),
+            text: "b".into(),
+            base,
+            branch,
+            head: oid(0),
+            pusher: "alice".parse().unwrap(),
+        },
     )
 }
 

@@ -68,13 +68,13 @@ fn requests() -> Vec<String> {
 fn records() -> Vec<String> {
     let (text, head) = (|| "x".to_owned(), Oid([1; 20]));
     let (strategy, commit) = (Strategy::Squash, Some("c".to_owned()));
-    let steps = vec![
+    let steps = [
         Step::Comment { text: text(), place: Some(Place { path: "p".to_owned(), line: 3 }) },
         Step::Reopen {},
         Step::Approve { commit: commit.clone() },
         Step::Merge { strategy, commit, message: Some(text()), should_delete_branch: true },
     ];
-    let actions = vec![
+    let actions = [
         Action::OpenIssue { title: "t".to_owned(), text: text() },
         Action::Comment {
             text: text(),

@@ -1,4 +1,5 @@
-//! The forge, its pipelines and its pages. They share the node's caches of repositories, so they are one system.
+//! The forge, its pipelines and its pages. They share the node's caches of repositories, so they are one
+//! system.
 
 use aspen_cluster::NodeStore;
 use aspen_door::WebPart;

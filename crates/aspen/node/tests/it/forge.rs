@@ -32,7 +32,14 @@ pub(crate) fn rows(node: &Node, prefix: &str) -> usize {
     })
 }
 
-/// Ids, types and sizes of all objects that refs reach. Git checks each object against its id.
+/// The hashes of all blobs.
+fn blobs(node: &Node) -> Vec<String> {
+    let listed = Cli::of(node).run(&["blob", "ls"]);
+    assert_eq!(listed.code, 0, "{}", listed.stderr);
+    listed.text().lines().skip(1).map(|line| line[..64].to_owned()).collect()
+}
+
+/// The ids of all objects that refs reach. Git checks each object against its id.
 pub(crate) fn objects(work: &Work) -> String {
     work.git(&["fsck", "--full", "--no-dangling"]);
     let listed = work.git(&["rev-list", "--objects", "--no-object-names", "--branches", "--tags"]);
@@ -264,6 +271,7 @@ fn no_ref_gets_a_history_that_the_cluster_lacks() {
     }
     assert_eq!((work.git(&["ls-remote", &url]), rows(&node, "forge:pack/")), (String::new(), 0));
 
+    assert_eq!(blobs(&node), [""; 0], "a refused pack is not stored");
     assert!(push(&first, "refs/heads/x", &whole).contains("ok refs/heads/x"));
     assert!(push(&second, "refs/heads/y", &last).contains("ok refs/heads/y"));
 }
@@ -300,13 +308,20 @@ fn many_small_packs_become_one_and_lose_no_object() {
     tokio::runtime::Runtime::new()
         .unwrap()
         .block_on(async { client(node.folder()).send(release).await.unwrap() });
-    let kept = Cli::of(&node).run(&["blob", "ls"]);
-    assert!(
-        (1..10).contains(&kept.text().lines().count()),
-        "the old packs are released: {}",
-        kept.text()
-    );
+    let kept = blobs(&node);
+    assert!((1..10).contains(&kept.len()), "the old packs are released: {kept:?}");
     assert_eq!(objects(&Work::clone(&folder, "warm", &[&url])), objects(&work));
+
+    // A cache that has lost its packs is noticed, and built again.
+    let caches =
+        std::fs::read_dir(node.folder().join("forge")).unwrap().map(|entry| entry.unwrap().path());
+    for file in
+        caches.filter_map(|cache| std::fs::read_dir(cache.join("objects/pack")).ok()).flatten()
+    {
+        let _ = std::fs::remove_file(file.unwrap().path());
+    }
+    let healed = Work::init(&folder, "healed", &url);
+    until("a new cache", || (healed.run(&["pull", "origin", "main"]).code == 0).then_some(()));
     let folder_of_node = node.folder().to_owned();
     node.kill();
     std::fs::remove_dir_all(folder_of_node.join("forge")).unwrap();
@@ -379,11 +394,13 @@ fn a_repository_whose_packs_are_lost_is_cleared_and_filled_again() {
     let url = url(&node, APP, &alice);
     assert!(work.refused(&["ls-remote", &url]).contains("aspen-cli repo clear"));
     cli.json(&["repo", "clear", APP, "--yes"]).json();
-    work.git(&["push", &url, "clean~:refs/heads/main", "clean:feature"]);
+    work.git(&["push", &url, "clean~:refs/heads/main", "clean~:refs/patches/1/head"]);
+    work.refused(&["push", "--force", &url, "clean:refs/patches/1/head"]);
+    work.git(&["push", &url, "clean:feature"]);
     assert_eq!(work.remote(&url, "refs/patches/1/head"), head);
     Work::init(&folder, "later", &url).refused(&["fetch", "origin", &leaked]);
     cli.json(&["--token", &alice, "patch", "merge", "1", "--repo", APP]).json();
-    until("the deletion of the old rows", || (rows(&node, "forge:pack/") == 2).then_some(()));
+    until("the deletion of the old rows", || (rows(&node, "forge:pack/") == 3).then_some(()));
 }
 
 #[test]
@@ -403,4 +420,22 @@ fn trees_that_name_a_billion_files_do_not_fill_the_memory() {
     let shown = Cli::of(&node).json(&["patch", "show", "1", "--diff", "--repo", APP]);
     assert!(shown.stderr.contains("more memory than the node gives it"), "{}", shown.stderr);
     assert_eq!(work.remote(&url, "bomb"), bomb);
+}
+
+#[test]
+fn each_stored_pack_can_be_read_without_any_other() {
+    let folder = TempDir::new().unwrap();
+    let (node, _, work) = forge(&folder);
+    let text: String = (0..3_000).map(|line| format!("line {line}\n")).collect();
+    for version in 0..3 {
+        work.commit("file", format!("{text}{version}"));
+        work.git(&["push", "--thin", "origin", "main"]);
+    }
+    let cli = Cli::of(&node);
+    let packs = blobs(&node);
+    assert_eq!(packs.len(), 3);
+    for hash in &packs {
+        let pack = cli.run(&["blob", "get", hash]).stdout;
+        Work::init(&folder, hash, "nowhere").git_with(&["index-pack", "--stdin"], &pack);
+    }
 }

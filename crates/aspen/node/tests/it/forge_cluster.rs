@@ -75,7 +75,8 @@ pub(crate) fn noise(seed: usize, bytes: usize) -> Vec<u8> {
     noise
 }
 
-/// Kills a node during each push, at a moment that moves through the push: the node that takes it, or another one.
+/// Kills a node during each push, at a moment that moves through the push: the node that takes it, or another
+/// one.
 fn kill_during_pushes(rounds: usize) {
     let folder = TempDir::new().unwrap();
     let (nodes, cli) = three(&folder);

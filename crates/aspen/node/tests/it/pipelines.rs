@@ -211,12 +211,12 @@ fn deny_blobs_of_runs(node: &Node, user: &User) {
 }
 
 #[test]
-fn commands_need_shell_and_the_secrets_of_a_patch_need_an_approval() {
+fn commands_need_their_capability_and_the_secrets_of_a_patch_need_an_approval() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
     let alice = User::owner(&folder, &node);
     let bob = User::new(&folder, &node, "bob", &["repo-write:team/app"]);
-    let carol = User::new(&folder, &node, "carol", &["repo-write:team/app", "shell"]);
+    let carol = User::new(&folder, &node, "carol", &["repo-write:team/app", "pipelines"]);
     let script = "echo secret ${#PASSWORD} cache $(cat state 2>/dev/null); echo $CI_RUN > state";
     let mut file = pipeline(&[
         json!({ "name": "j", "script": script, "secrets": "deploy", "cache": { "key": "k", "paths": "state" } }),
@@ -225,7 +225,7 @@ fn commands_need_shell_and_the_secrets_of_a_patch_need_an_approval() {
     let (run, logs) = bob.ended(1, "blocked");
     assert!(has(&run["note"], "aspen-cli ci rerun team/app/1") && logs.is_empty(), "{run}");
     assert_eq!([bob.run("ci rerun team/app/1").code, bob.run("ci run team/app").code], [5, 5]);
-    alice.json("ci rerun team/app/1");
+    alice.json("ci run team/app");
     assert_eq!(alice.ended(2, "success").1, "j | secret 7 cache\n");
 
     // Without `shell`, a patch waits for an approval of someone who has it. A rerun is no approval.
@@ -257,6 +257,28 @@ fn commands_need_shell_and_the_secrets_of_a_patch_need_an_approval() {
     alice.json("patch merge 1 --repo team/app");
     assert_eq!(alice.ended(9, "success").1, "j | secret 7 cache 6\n");
     assert_eq!(alice.json("ci runs team/app --patch 1")["count"], 5);
+
+    // Opening a patch lends nothing to the person who pushed its branch: neither `shell` nor a second vote.
+    alice.json("repo set team/app --protect main --approvals 1");
+    bob.work.git(&["switch", "--quiet", "-c", "two"]);
+    bob.push("b", 2, &[]);
+    alice.json("patch create Two --branch two --repo team/app");
+    assert_eq!(alice.ended(10, "blocked").0["actor"], "bob");
+    bob.json("patch approve 2 --repo team/app");
+    assert!(bob.run("patch merge 2 --repo team/app").stderr.contains("0 of the 1 approvals"));
+
+    // Neither a tag nor a pool brings such a commit near secrets. No worker serves this pool.
+    file["stages"][0]["jobs"][0]["pool"] = json!("trusted");
+    file["triggers"] = json!({ "refs": "tags/*" });
+    bob.push(FILE, &file, &["-o", "ci=skip"]);
+    bob.work.git(&["push", "origin", "HEAD:refs/tags/v1"]);
+    assert_eq!(alice.ended(11, "blocked").0["trigger"], "push");
+    alice.json("ci rerun team/app/11");
+    assert_eq!(alice.ended(12, "success").1, "j | secret 0 cache 9\n");
+    let tags = (2..6).map(|n| format!("HEAD:refs/tags/v{n}")).collect::<Vec<_>>();
+    let pushed = bob.work.run(&["push", "origin", &tags[0], &tags[1], &tags[2], &tags[3]]);
+    assert!(pushed.stderr.contains("more than 3 tags"), "{}", pushed.stderr);
+    assert_eq!(carol.run("job run -- true").code, 5);
 }
 
 #[test]

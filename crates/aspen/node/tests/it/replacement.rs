@@ -85,3 +85,22 @@ fn a_leader_that_is_replaced_hands_over_first() {
     assert_eq!(voters.count(), 2);
     assert_eq!(cli.run(&["--timeout", "20s", "kv", "set", "k", "v"]).code, 0);
 }
+
+#[test]
+fn the_only_member_with_a_blob_is_not_replaced_by_mistake() {
+    let folder = TempDir::new().unwrap();
+    let first = start(&folder, "1", &["--node-id", "1"]);
+    let cli = Cli::of(&first);
+    assert_eq!(
+        cli.run_with(&["blob", "put", "-", "--name", "one", "--replicas", "1"], b"copy").code,
+        0
+    );
+    let others = ["2", "3", "4"].map(|name| join(&folder, name, &cli, &first));
+    let ids = others.each_ref().map(|(_, id)| id.to_string());
+    // On a busy machine, the new members may first count as silent.
+    until("the refusal", || {
+        let refused = cli.run(&["cluster", "change-membership", &ids[0], &ids[1], &ids[2]]);
+        assert_eq!(refused.code, 1, "{}", refused.stderr);
+        refused.stderr.contains("only on nodes that would leave").then_some(())
+    });
+}

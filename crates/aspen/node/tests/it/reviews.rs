@@ -211,7 +211,8 @@ fn two_people_review_a_patch_and_a_push_ends_its_approvals() {
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), first);
     bob.cli(&["patch", "checkout", "1", "--force"]);
     assert_eq!(bob.git(&["rev-parse", "HEAD"]), second);
-    bob.cli(&["patch", "approve", "1"]);
+    bob.fails(&["patch", "approve", "1"], FAILED, "add --commit");
+    bob.cli(&["patch", "approve", "1", "--commit", &second]);
     alice.fails(&["patch", "merge", "1", "--commit", &first], FAILED, "review it again");
     alice.cli(&["patch", "merge", "1", "--commit", &second]);
 
@@ -321,7 +322,7 @@ fn roles_decide_on_a_cluster_that_requires_tokens() {
     admin.fails(&["repo", "login"], DENIED, "token");
     let login = admin.json(&["--token", &root, "repo", "login"]);
     let saved = admin.json(&["token", "show", login["file"].as_str().unwrap()]);
-    assert_eq!(saved["capabilities"], json!(["repo-admin:", "shell"]));
+    assert_eq!(saved["capabilities"], json!(["repo-admin:", "pipelines"]));
     admin.cli(&["repo", "create", "team/app", "--protect", "main"]);
     admin.cli(&["repo", "create", "other/app"]);
     admin.fails(&["repo", "token", "eve"], DENIED, "token");

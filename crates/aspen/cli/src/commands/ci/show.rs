@@ -101,8 +101,7 @@ fn remark(job: &RunJob) -> String {
         (job.state == JobState::Failed && job.allow_failure)
             .then(|| "failure is allowed".to_owned()),
         (job.attempts > 1).then(|| format!("{} attempts", job.attempts)),
-        (job.lacks_secrets && job.note.is_none())
-            .then(|| "no secrets until an approval".to_owned()),
+        (job.lacks_secrets && job.note.is_none()).then(|| "no secrets in this run".to_owned()),
         job.artifact.map(|artifact| format!("{} of artifacts", size(artifact.bytes))),
     ];
     remarks.into_iter().flatten().collect::<Vec<_>>().join("; ")

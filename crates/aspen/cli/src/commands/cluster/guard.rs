@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use aspen_api::MemberId;
 use aspen_api::cluster::{ClusterMember, Ping};
+use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
 use aspen_logs::{ClusterLogs, Want};
 use tokio::task::JoinSet;
@@ -19,7 +20,7 @@ use crate::outcome::{Exit, Failure};
 
 /// Fewest voters of which one can fail.
 const SAFE_VOTERS: usize = 3;
-/// Time to list the logs.
+/// Time to list the logs or the blobs.
 const LISTING_TIME: Duration = Duration::from_secs(10);
 /// Time for a member to give a sign of life.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
@@ -53,8 +54,8 @@ pub(super) async fn expunged(client: &Client, member: MemberId) -> Result<(), Fa
     )))
 }
 
-/// Refuses to remove members that have most replicas of a log: its events would be lost with them.
-pub(super) async fn logs(
+/// Refuses to remove members with which logs or blobs would be lost.
+pub(super) async fn data(
     client: &Client,
     stays: impl Fn(&ClusterMember) -> bool,
 ) -> Result<(), Failure> {
@@ -64,6 +65,28 @@ pub(super) async fn logs(
     if left.len() == nodes.len() {
         return Ok(());
     }
+    let (blobs, logs) = tokio::join!(blobs(client, &left), logs(client, &left));
+    blobs.and(logs)
+}
+
+/// Refuses to remove all members that have a blob, such as a file or the commits of a repository.
+async fn blobs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
+    let listed = async { ClusterBlobs::open(client, Rights::Manage).await.ok()?.list().await.ok() };
+    let Ok(Some((blobs, _))) = timeout(LISTING_TIME, listed).await else { return Ok(()) };
+    let is_lost =
+        |nodes: &[u64]| !nodes.is_empty() && !nodes.iter().any(|node| left.contains(node));
+    let mut lost = blobs.iter().filter(|blob| is_lost(&blob.nodes));
+    let Some(first) = lost.next() else { return Ok(()) };
+    Err(refusal(&format!(
+        "{} blobs (files, commits or large values) are only on nodes that would leave. Wait until new members have \
+         copied them, and remove one node after the other; \"aspen-cli blob show {}\" lists the nodes of one",
+        1 + lost.count(),
+        first.hash
+    )))
+}
+
+/// Refuses to remove members that have most replicas of a log: its events would be lost with them.
+async fn logs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
     let listed = async {
         let logs = ClusterLogs::open(client, vec![Want::Operate {}]).await.ok()?;
         logs.list().await.ok()
@@ -71,7 +94,7 @@ pub(super) async fn logs(
     // Logs that do not answer do not prevent a repair.
     let Ok(Some((logs, _))) = timeout(LISTING_TIME, listed).await else { return Ok(()) };
     let manifests = logs.iter().map(|log| &log.manifest);
-    let lost = manifests.filter(|log| is_lost(&log.members, &left)).map(|log| log.name.as_str());
+    let lost = manifests.filter(|log| is_lost(&log.members, left)).map(|log| log.name.as_str());
     match lost.collect::<Vec<_>>()[..] {
         [] => Ok(()),
         [first, ref others @ ..] => Err(refusal(&format!(

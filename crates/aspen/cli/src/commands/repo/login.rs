@@ -27,7 +27,8 @@ use crate::print::say;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// Bytes of a line with a token; tokens are far shorter.
 const LONGEST_LINE: u64 = 64 << 10;
-/// The alias by which git finds the helper for `aspen://` addresses. It serves all clusters, so a logout leaves it.
+/// The alias by which git finds the helper for `aspen://` addresses. It serves all clusters, so a logout leaves
+/// it.
 const ALIAS: &str = "alias.remote-aspen";
 /// The values of `credential.URL.helper` that a login writes, for any cluster.
 const OWN_VALUES: &str = "^$|^!aspen_token[(]";
@@ -119,7 +120,7 @@ async fn obtain(
         let name = name.map_or_else(user, Ok)?;
         let (scopes, role) = (Vec::new(), Role::Admin);
         let new =
-            TokenArguments { name: name.clone(), scopes, role, shell: true, expires_in: YEAR };
+            TokenArguments { name: name.clone(), scopes, role, pipelines: true, expires_in: YEAR };
         return Ok((parse_token(client.send(new.request()).await?.token.expose())?, name));
     };
     if name.is_some() {

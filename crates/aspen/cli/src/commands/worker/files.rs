@@ -87,7 +87,7 @@ impl Files {
                     self.inputs.push(file);
                 }
                 Err(error) if archive.is_cache => {
-                    task.log(format!("[the cache is not restored: {error}]\n").as_bytes())
+                    task.log(format!("[the cache is not restored: {error}]\n").as_bytes());
                 }
                 Err(error) => return Err(format!("the worker cannot fetch its files: {error}")),
             }
@@ -133,7 +133,7 @@ impl Files {
                     );
                 }
                 Err(error) if *is_cache => {
-                    task.log(format!("[the cache is not saved: {error}]\n").as_bytes())
+                    task.log(format!("[the cache is not saved: {error}]\n").as_bytes());
                 }
                 Err(error) => {
                     return Err(format!("the worker cannot store its artifacts: {error}"));

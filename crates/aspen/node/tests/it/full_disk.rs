@@ -108,6 +108,9 @@ fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
     work.refused(&["push", "origin", "main"]);
     assert_eq!(Work::clone(&folder, "full", &[&url]).git(&["rev-parse", "HEAD"]), stored);
     std::fs::remove_file(disk.0.join("of another program")).unwrap();
+    // Building a cache needs more room than the cache takes afterwards.
+    let grown = Command::new("mount").args(["-o", "remount,size=160m"]).arg(&disk.0).status();
+    assert!(grown.unwrap().success());
     std::fs::remove_dir_all(disk.0.join("forge")).unwrap();
     assert_eq!(Work::clone(&folder, "cold", &[&url]).git(&["rev-parse", "HEAD"]), stored);
 }

@@ -177,8 +177,8 @@ fn object_ids(indexes: &[PathBuf]) -> io::Result<BTreeSet<Vec<u8>>> {
     Ok(ids)
 }
 
-/// Replaces the newest packs with one that has the same objects, under the sequence number of the last. So a
-/// cache that has these packs needs nothing, and any other cache fetches the new pack.
+/// Combines the newest packs into a single pack, which gets the sequence number of the last. A cache with all
+/// the old packs needs nothing, and any other cache fetches the combined pack.
 pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     let edit = Edit::begin(forge, name, random()).await?;
     let (git, id, store) = (edit.sync().await?, edit.row.repo.content_id, &forge.site.store);

@@ -14,18 +14,18 @@ use crate::memory::{json, optional_text, out, text};
 use crate::runtime;
 use crate::status::{c_text, entry, invalid, kind_of, net_status};
 
-type Answer = Result<Value, Error>;
+type CallResult = Result<Value, Error>;
 
 /// Takes the answer of a call.
-pub(crate) struct Reply(Mutex<Option<oneshot::Sender<Answer>>>);
+pub(crate) struct Reply(Mutex<Option<oneshot::Sender<CallResult>>>);
 
 impl Reply {
-    pub(crate) fn new() -> (Arc<Self>, oneshot::Receiver<Answer>) {
+    pub(crate) fn new() -> (Arc<Self>, oneshot::Receiver<CallResult>) {
         let (sender, answer) = oneshot::channel();
         (Arc::new(Self(Mutex::new(Some(sender)))), answer)
     }
 
-    pub(crate) fn send(&self, answer: Answer) {
+    pub(crate) fn send(&self, answer: CallResult) {
         let sender = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         // Without a receiver the caller is gone.
         let _ = sender.map(|sender| sender.send(answer));

@@ -16,12 +16,12 @@ use crate::values::{python_of, value_of};
 
 /// Where Python code runs: on an event loop, or on the courier's thread.
 #[derive(Clone)]
-enum Place {
+enum Executor {
     Loop(Arc<Inbox>),
     Thread(Arc<Courier>),
 }
 
-impl Place {
+impl Executor {
     fn send(&self, job: impl FnOnce(Python<'_>) + Send + 'static) {
         match self {
             Self::Loop(inbox) => inbox.send(job),
@@ -34,7 +34,7 @@ impl Place {
 /// something with `cancel()`. It must not wait. It runs on this event loop, or on a thread of its own.
 #[pyclass(frozen, module = "net_mesh._native")]
 pub(crate) struct Function {
-    place: Place,
+    place: Executor,
     answer: Arc<Py<PyAny>>,
 }
 
@@ -43,8 +43,8 @@ impl Function {
     #[new]
     fn new(py: Python<'_>, answer: Py<PyAny>, on_event_loop: bool) -> PyResult<Self> {
         let place = match on_event_loop {
-            true => Place::Loop(Inbox::current(py)?.1),
-            false => Place::Thread(Courier::current()?),
+            true => Executor::Loop(Inbox::current(py)?.1),
+            false => Executor::Thread(Courier::current()?),
         };
         Ok(Self { place, answer: Arc::new(answer) })
     }
@@ -79,7 +79,7 @@ type Task = Arc<Mutex<Option<Py<PyAny>>>>;
 
 /// Cancels a function when its call ends without a result.
 struct Running {
-    place: Place,
+    place: Executor,
     task: Task,
     is_answered: bool,
 }

@@ -52,7 +52,7 @@ export interface Shared {
   function: number;
 }
 
-type Answer = (call: Incoming, values: any[]) => void;
+type CallHandler = (call: Incoming, values: any[]) => void;
 
 function load(): Native {
   try {
@@ -67,7 +67,7 @@ function load(): Native {
 /** Operations under way, by their numbers. */
 const waiting = new Map<number, (result: unknown) => void>();
 /** Functions that the engine may call. */
-const functions = new Map<number, Answer>();
+const functions = new Map<number, CallHandler>();
 /** Calls that have no answer yet. */
 const calls = new Map<number, Incoming>();
 let lastNumber = 0;
@@ -239,7 +239,7 @@ export function now<T>(object: NativeObject, operation: string, ...values: unkno
 }
 
 /** Has the engine call a function, until it needs it no more. @internal */
-export function share(answer: Answer): Shared {
+export function share(answer: CallHandler): Shared {
   const number = nextNumber();
   functions.set(number, answer);
   hold();

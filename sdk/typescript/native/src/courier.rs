@@ -38,7 +38,7 @@ pub(crate) enum Message {
 type Wake = ThreadsafeFunction<(), UnknownReturnValue, sys::napi_value, Status, false, true>;
 
 /// The result of a function, on its way to its caller.
-type Answer = oneshot::Sender<std::result::Result<Value, Error>>;
+type ResultSender = oneshot::Sender<std::result::Result<Value, Error>>;
 
 /// Carries results and calls from the mesh's threads to JavaScript.
 pub(crate) struct Courier {
@@ -47,7 +47,7 @@ pub(crate) struct Courier {
     messages: Mutex<Vec<Message>>,
     /// The operations under way, by their numbers.
     running: Mutex<HashMap<u32, AbortHandle>>,
-    answers: Mutex<HashMap<u32, Answer>>,
+    answers: Mutex<HashMap<u32, ResultSender>>,
     /// What serves the functions of JavaScript, by their numbers. It stays as long as that is not closed,
     /// whatever JavaScript forgets.
     servers: Mutex<HashMap<u32, Arc<dyn Object>>>,

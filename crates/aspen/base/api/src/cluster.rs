@@ -5,7 +5,7 @@ use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::{
     BACKUP_PART_BYTES, MAX_CLUSTER_PEERS, MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS,
-    MAX_MACHINE_NAME_BYTES, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
+    MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
 };
 use crate::request::Consistency;
 use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
@@ -26,7 +26,7 @@ numbers! {
     }
 
     /// What a node can do for clients. Each needs those before it.
-    pub enum Faculty {
+    pub enum HealthCheck {
         /// Its consensus runs and its log takes writes. If not, a restart may mend it, and nothing else
         /// does.
         Alive = 1 as "alive",
@@ -79,7 +79,7 @@ record! {
     pub struct HealthReason {
         /// The first thing that it cannot do for this reason, nor what needs that; absent if it can do
         /// everything all the same.
-        pub prevents: Option<Faculty>,
+        pub prevents: Option<HealthCheck>,
         /// For people.
         pub text: String [MAX_HEALTH_REASON_BYTES],
     }
@@ -102,7 +102,7 @@ record! {
     pub struct RaftMetricsResult {
         /// The node's number.
         pub node_id: MemberId,
-        /// What it is.
+        /// Its role in Raft.
         pub state: RaftState,
         /// The leader it knows.
         pub leader: Option<MemberId>,
@@ -190,7 +190,7 @@ record! {
         /// The log entry that made them the members. Of two answers the one with the later entry is
         /// the newer.
         pub since: Revision,
-        /// The node that knows them so: the one that answers, or the member that told it.
+        /// The source of this list: the node that answers, or the member that informed it.
         pub told_by: MemberId,
         /// Milliseconds for which no leader has confirmed it; 0 while there is one.
         pub age_ms: u64,
@@ -224,6 +224,26 @@ record! {
         pub bytes: Bytes [BACKUP_PART_BYTES],
     }
 
+    /// The public key of a node that is or was a member. The cluster accepts the tokens that it has signed.
+    pub struct TokenKey {
+        /// The key, which is the node's identity.
+        pub key: EntityId,
+        /// The number that the node had when the key was added.
+        pub node_id: MemberId,
+        /// When the key was added, Unix milliseconds.
+        pub added_ms: u64,
+        /// Whether the node is a member now.
+        pub is_member: bool,
+        /// Whether the key was revoked, and with it all its tokens.
+        pub is_revoked: bool,
+    }
+
+    /// The answer to [`ListTokenKeys`].
+    pub struct TokenKeyList {
+        /// The next keys, in their order; none after the last key.
+        pub keys: Vec<TokenKey> [MAX_LISTED_TOKEN_KEYS],
+    }
+
     /// Done; there is nothing to add.
     pub struct Done {}
 }
@@ -238,14 +258,15 @@ impl MembersResult {
 
 impl HealthResult {
     /// The reasons why the node cannot do something; none if it can.
-    pub fn obstacles(&self, faculty: Faculty) -> impl Iterator<Item = &HealthReason> {
-        let prevents = move |reason: &&HealthReason| reason.prevents.is_some_and(|p| p <= faculty);
+    pub fn obstacles(&self, health_check: HealthCheck) -> impl Iterator<Item = &HealthReason> {
+        let prevents =
+            move |reason: &&HealthReason| reason.prevents.is_some_and(|p| p <= health_check);
         self.reasons.iter().filter(prevents)
     }
 
     /// Whether the node can do something.
-    pub fn can(&self, faculty: Faculty) -> bool {
-        self.obstacles(faculty).next().is_none()
+    pub fn can(&self, health_check: HealthCheck) -> bool {
+        self.obstacles(health_check).next().is_none()
     }
 }
 
@@ -383,7 +404,7 @@ request! {
     kind: |_| Kind::Membership;
     needs: |_| Needs::Admin("change the cluster");
 
-    /// Takes a learner out of the cluster. It can be added again, unlike one that was expunged.
+    /// Takes a learner out of the cluster. It can be added again, unlike an expunged node.
     ///
     /// `NOT_FOUND` if there is no such member, `CONFLICT` if it votes.
     pub struct RemoveLearner {
@@ -398,7 +419,7 @@ request! {
     /// Asks for the members, and how far that can be relied on. A node that was removed tells who took
     /// its place, as far as it can find out.
     pub struct GetMembers {
-        /// Where the member is that asks, so that the one that is asked finds it too.
+        /// The caller's address, so that the receiver can reach the caller too.
         pub asker: Option<PeerAddr>,
     }
     number: family::CLUSTER, 11;
@@ -436,4 +457,27 @@ request! {
     reply: BackupPart;
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::Admin("back up the cluster");
+
+    /// Lists the keys that sign tokens. `FEATURE_DISABLED` if the node's settings name the trusted keys.
+    pub struct ListTokenKeys {
+        /// The last key of the page before.
+        pub after: Option<EntityId>,
+    }
+    number: family::CLUSTER, 13;
+    reply: TokenKeyList;
+    kind: |_| Kind::Read(Consistency::Linearizable);
+    needs: |_| Needs::Admin("list the keys of tokens");
+    next: |_, page| page.keys.last().map(|last| Self { after: Some(last.key) });
+
+    /// Revokes all tokens that the key of a former member has signed or will sign. This cannot be undone.
+    ///
+    /// `CONFLICT` for the key of a member, and for the key that has signed the caller's token.
+    pub struct RevokeTokenKey {
+        /// The key.
+        pub key: EntityId,
+    }
+    number: family::CLUSTER, 14;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("revoke the keys of tokens");
 }

@@ -122,6 +122,11 @@ record! {
     }
 }
 
+/// An `INVALID_REQUEST` error.
+pub fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
+}
+
 impl ApiError {
     /// An error; a message above 1 KiB is cut.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {

@@ -10,6 +10,7 @@
 
 pub mod cluster;
 mod error;
+mod failure;
 mod frame;
 mod key;
 mod key_set;
@@ -28,7 +29,7 @@ pub mod testing;
 mod ticket;
 mod time;
 
-pub use error::{ApiError, ErrorCode};
+pub use error::{ApiError, ErrorCode, invalid};
 pub use frame::{
     ClientId, EncodedReply, FRAME_VERSION, RequestFrame, RequestId, Response, unreadable_answer,
 };
@@ -41,6 +42,6 @@ pub use number::{Level, Number, family};
 pub use request::{Kind, Request, RequestVisitor};
 pub use scope::{HOOK_JOBS, NamedRight, Role, SHELL_JOBS, Scope, WASM_JOBS, runs_commands};
 pub use secret::SecretText;
-pub use store::{Answer, CompareAndSwapResult, DeleteResult, KeyValueStore, WriteResult};
+pub use store::{CompareAndSwapResult, DeleteResult, KeyValueStore, StoreFuture, WriteResult};
 pub use ticket::{ClusterId, ClusterTicket, ClusterTicketError, MeshKey};
 pub use time::{ClusterTime, LogTime};

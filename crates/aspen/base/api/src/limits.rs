@@ -23,8 +23,8 @@ pub const MAX_TRANSACTION_READ_KEYS: usize = 10_000;
 pub const DEFAULT_SCAN_LIMIT: u32 = 1_000;
 /// Entries of a scan's page.
 pub const MAX_SCAN_LIMIT: u32 = 10_000;
-/// Changes in one answer about them: a page, and those of one more entry. A step may end a value and set
-/// another, or delete a range.
+/// Changes in one answer: a page, plus the changes of one more entry. A step may end a value and set another,
+/// or delete a range.
 pub const MAX_CHANGES: usize = MAX_SCAN_LIMIT as usize
     + 2 * MAX_BATCH_OPERATIONS
     + MAX_DELETED_KEYS
@@ -65,6 +65,8 @@ pub const MAX_TEXT_ANSWER_BYTES: usize = 1 << 20;
 pub const MAX_VOTERS: usize = 100;
 /// Members and learners of a cluster.
 pub const MAX_CLUSTER_PEERS: usize = 1_000;
+/// Keys that sign tokens, in one page of their list; about 45 bytes each.
+pub const MAX_LISTED_TOKEN_KEYS: usize = 500;
 /// Bytes of the name of a machine.
 pub const MAX_MACHINE_NAME_BYTES: usize = 64;
 /// Reasons that a node gives for its health.
@@ -75,8 +77,8 @@ pub const MAX_HEALTH_REASON_BYTES: usize = 256;
 pub const DEFAULT_REQUEST_DEADLINE: Duration = Duration::from_secs(30);
 /// Longest wait of a request for a change of keys. The client then asks again.
 pub const MAX_WATCH_WAIT: Duration = Duration::from_secs(60);
-/// Requests of one client that wait at a node for something, beside those that the node works on. Programs with
-/// more use several clients.
+/// Requests of one client that wait at a node for something, in addition to its requests in flight. Programs
+/// with more use several clients.
 pub const MAX_WAITS_PER_CLIENT: usize = 800;
 /// Requests of one client that a node works on at the same time, and that a client sends. Programs
 /// share one client among their tasks, so it bounds their pace; the answers of all of them must be

@@ -39,6 +39,8 @@ pub enum Needs<'a> {
     Rights(Vec<Right<'a>>),
     /// To administer the cluster; the text completes "allowed to ..".
     Admin(&'static str),
+    /// The same for a request that hands out or ends rights in a scope. See [`Scope::obeys_any_token`].
+    AdminOf(Scope, &'static str),
 }
 
 impl<'a> Needs<'a> {
@@ -56,16 +58,21 @@ impl<'a> Needs<'a> {
     pub fn obeys_any_token(&self) -> bool {
         let obeys = |right: &Right<'_>| match right.over {
             Over::Named(scope, _) | Over::AnyName(scope) => scope.obeys_any_token(),
-            _ => false,
+            Over::AnyScope => true,
+            Over::Key(_) | Over::Range(_) | Over::LeaseKeys | Over::Blobs | Over::Name(_) => false,
         };
-        matches!(self, Self::Rights(rights) if rights.iter().any(obeys))
+        match self {
+            Self::Rights(rights) => rights.iter().any(obeys),
+            Self::AdminOf(scope, _) => scope.obeys_any_token(),
+            Self::Open | Self::AnyToken | Self::Admin(_) => false,
+        }
     }
 }
 
 /// A right to do something with keys or named things.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Right<'a> {
-    /// What is done.
+    /// The action on the keys.
     pub action: Action,
     /// With which keys.
     pub over: Over<'a>,
@@ -83,7 +90,7 @@ impl<'a> Right<'a> {
     }
 }
 
-/// What is done with a key.
+/// An action on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Its value is read or compared.
@@ -136,6 +143,8 @@ pub enum Over<'a> {
     /// At least one name of a scope. The service then asks [`Caller::may`](crate::service::Caller::may) for
     /// each name that it finds.
     AnyName(Scope),
+    /// Like [`Over::AnyName`] in any scope, for requests that serve all systems.
+    AnyScope,
 }
 
 impl Over<'_> {
@@ -145,9 +154,12 @@ impl Over<'_> {
         let overlaps = |reserved: &&str| match self {
             Over::Key(key) => key.as_bytes().starts_with(reserved.as_bytes()),
             Over::Range(range) => range.reaches(reserved.as_bytes()),
-            Over::LeaseKeys | Over::Blobs | Over::Name(_) | Over::Named(..) | Over::AnyName(_) => {
-                false
-            }
+            Over::LeaseKeys
+            | Over::Blobs
+            | Over::Name(_)
+            | Over::Named(..)
+            | Over::AnyName(_)
+            | Over::AnyScope => false,
         };
         RESERVED_PREFIXES.into_iter().find(overlaps)
     }

@@ -22,6 +22,8 @@ pub mod family {
     pub const STATUS: u16 = 130;
     /// The mesh secret.
     pub const MESH: u16 = 140;
+    /// The tables of all systems.
+    pub const TABLE: u16 = 150;
     /// Leases.
     pub const LEASE: u16 = 200;
     /// Coordination primitives.
@@ -63,6 +65,7 @@ pub mod family {
             CLUSTER => "the membership service",
             STATUS => "the status page",
             MESH => "the mesh-secret service",
+            TABLE => "the table service",
             LEASE => "the lease service",
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",

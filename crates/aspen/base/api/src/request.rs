@@ -90,7 +90,7 @@ impl Kind {
     }
 }
 
-/// What is done with every type of request of a module; see its `each_request`.
+/// Visits every type of request of a module; see its `each_request`.
 pub trait RequestVisitor {
     /// Visits one.
     fn visit<R: Request>(&mut self);

@@ -1,7 +1,8 @@
 //! Rights over the named things of systems: logs, jobs, repositories.
 //!
-//! A new system adds one line to [`Scope`]. Tokens can then have `NAME-read:PREFIX`, `NAME-write:PREFIX` and
-//! `NAME-admin:PREFIX`, and its requests declare [`Needs::role`](crate::Needs::role).
+//! A new system adds one line to [`Scope`], and the compiler asks for a second one with its rules. With the
+//! usual rules, tokens can have `NAME-read:PREFIX`, `NAME-write:PREFIX` and `NAME-admin:PREFIX`. Its requests
+//! declare [`Needs::role`](crate::Needs::role).
 //!
 //! Invariant: a right allows everything that the rights allow which it [includes](NamedRight::includes).
 
@@ -66,44 +67,108 @@ record! {
     }
 }
 
+/// Which names a prefix covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    /// The scope has no names: a right covers all of it.
+    None,
+    /// All names that start with the prefix.
+    Prefixed,
+    /// The name that equals the prefix, or all names below a prefix that is empty or ends with `/`.
+    Paths,
+    /// Like `Prefixed`, without the types of jobs that need other rights.
+    JobTypes,
+    /// Like `JobTypes`, and pools of workers that run commands.
+    WorkerTypes,
+}
+
+/// The roles that capabilities can name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Roles {
+    /// Only `admin`, and its text names no role.
+    One,
+    /// Each role includes the roles before it.
+    Nested,
+    /// `write` does not include `read`, and `admin` is written `full`.
+    Separate,
+}
+
+/// How the rights of a scope work.
+#[derive(Clone, Copy)]
+struct Rules {
+    names: Names,
+    roles: Roles,
+    /// Whether names are in lower case, and may be typed in either.
+    is_lower_case: bool,
+    /// See [`Scope::obeys_any_token`].
+    obeys_any_token: bool,
+}
+
+impl Rules {
+    const USUAL: Self = Self {
+        names: Names::Prefixed,
+        roles: Roles::Nested,
+        is_lower_case: false,
+        obeys_any_token: false,
+    };
+    const ONE_ROLE: Self = Self { roles: Roles::One, ..Self::USUAL };
+}
+
 impl Scope {
+    /// All rules that differ between scopes. No arm may match several scopes by `_`.
+    fn rules(self) -> Rules {
+        match self {
+            Self::Logs => Rules { roles: Roles::Separate, is_lower_case: true, ..Rules::USUAL },
+            Self::Daemons => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
+            Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
+            Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
+            Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },
+            Self::Pipelines => {
+                Rules { names: Names::None, obeys_any_token: true, ..Rules::ONE_ROLE }
+            }
+            Self::Repos => Rules {
+                names: Names::Paths,
+                is_lower_case: true,
+                obeys_any_token: true,
+                ..Rules::USUAL
+            },
+        }
+    }
+
     /// Whether a token that a caller shows limits it even on a node that checks no tokens. There, the tokens of
     /// the forge still say who a person is.
     pub fn obeys_any_token(self) -> bool {
-        matches!(self, Self::Repos | Self::Pipelines)
-    }
-
-    /// Whether texts name a role. The other scopes have only `admin`.
-    fn has_roles(self) -> bool {
-        !matches!(self, Self::Daemons | Self::Jobs | Self::Workers) && self.has_names()
+        self.rules().obeys_any_token
     }
 
     fn has_names(self) -> bool {
-        !matches!(self, Self::Commands | Self::Pipelines)
+        self.rules().names != Names::None
     }
 
     fn covers(self, prefix: &str, name: &str) -> bool {
         let is_open = || !name.starts_with(HOOK_JOBS) && (name != WASM_JOBS || prefix == name);
         name.starts_with(prefix)
-            && match self {
-                Self::Jobs => is_open() && !runs_commands(name),
+            && match self.rules().names {
+                Names::None | Names::Prefixed => true,
+                Names::Paths => prefix == name || prefix.is_empty() || prefix.ends_with('/'),
+                Names::JobTypes => is_open() && !runs_commands(name),
                 // The pool `team` is not `team-b`, and `t` is not `trusted`.
-                Self::Workers if runs_commands(name) => {
+                Names::WorkerTypes if runs_commands(name) => {
                     let is_group = !prefix.ends_with(char::is_alphanumeric) || prefix == SHELL_JOBS;
                     runs_commands(prefix) && (is_group || prefix == name)
                 }
-                Self::Workers => is_open() && !runs_commands(prefix),
-                Self::Repos => prefix == name || prefix.is_empty() || prefix.ends_with('/'),
-                _ => true,
+                Names::WorkerTypes => is_open() && !runs_commands(prefix),
             }
     }
 
     /// The text of a capability before its prefix, such as `repo-read`.
     fn word(self, role: Role) -> String {
-        match (self, role) {
-            (Self::Logs, Role::Admin) => "log-full".to_owned(),
-            (_, Role::Admin) if !self.has_roles() => self.name().to_owned(),
-            _ => format!("{}-{}", self.name(), role.name()),
+        match self.rules().roles {
+            Roles::One if role == Role::Admin => self.name().to_owned(),
+            Roles::Separate if role == Role::Admin => format!("{}-full", self.name()),
+            Roles::One | Roles::Nested | Roles::Separate => {
+                format!("{}-{}", self.name(), role.name())
+            }
         }
     }
 }
@@ -121,9 +186,9 @@ impl NamedRight {
             (Scope::Commands, Scope::Pipelines) => true,
             (own, wanted) => own == wanted,
         };
-        let has_role = match (scope, self.role) {
-            (Scope::Logs, Role::Write) => role == Role::Write,
-            _ => self.role >= role,
+        let has_role = match scope.rules().roles {
+            Roles::Separate => self.role == role || self.role == Role::Admin,
+            Roles::One | Roles::Nested => self.role >= role,
         };
         is_in_scope && has_role && self.scope.covers(&self.prefix, name)
     }
@@ -147,8 +212,7 @@ impl NamedRight {
             return None;
         }
         let mut prefix = prefix.unwrap_or_default().to_owned();
-        if matches!(scope, Scope::Logs | Scope::Daemons | Scope::Repos) {
-            // Their names are in lower case, and may be typed in either.
+        if scope.rules().is_lower_case {
             prefix.make_ascii_lowercase();
         }
         (prefix.len() <= MAX_SCOPE_PREFIX_BYTES).then_some(Self { scope, role, prefix })
@@ -161,7 +225,7 @@ impl NamedRight {
 
     fn kinds() -> impl Iterator<Item = (Scope, Role)> {
         let all = Scope::ALL.iter().flat_map(|scope| Role::ALL.iter().map(|role| (*scope, *role)));
-        all.filter(|(scope, role)| scope.has_roles() || *role == Role::Admin)
+        all.filter(|(scope, role)| scope.rules().roles != Roles::One || *role == Role::Admin)
     }
 }
 

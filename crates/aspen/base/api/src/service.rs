@@ -92,8 +92,8 @@ pub trait Service: Send + Sync + 'static {
 
     /// What keeps it from working well; empty while all is well. The node's health pages show each complaint,
     /// and `/readyz` fails for a complaint that prevents
-    /// [`Faculty::Readable`](crate::cluster::Faculty::Readable).
-    fn complaints(&self) -> Vec<HealthReason> {
+    /// [`HealthCheck::Readable`](crate::cluster::HealthCheck::Readable).
+    fn health_problems(&self) -> Vec<HealthReason> {
         Vec::new()
     }
 

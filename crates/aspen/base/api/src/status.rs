@@ -42,7 +42,7 @@ pub struct ClusterStatus {
     pub health: String,
     /// One sentence.
     pub summary: String,
-    /// What is wrong, and what to do. Commands stand between backquotes.
+    /// The problems, each with advice. Commands stand between backquotes.
     pub reasons: Vec<String>,
     /// The member that made the report.
     pub seen_by: u64,
@@ -58,7 +58,7 @@ pub struct ClusterStatus {
     pub writes_per_second: f64,
     /// How long the work of all members takes.
     pub latencies: Vec<Latency>,
-    /// Keys, those of locks, queues and the like included.
+    /// Keys, the keys of locks, queues and the like included.
     pub keys: u64,
     /// What they and their history take on the member that made the report.
     pub data_bytes: Option<u64>,
@@ -130,7 +130,7 @@ pub struct Latency {
     pub p99_ms: Option<f64>,
 }
 
-/// How many there are.
+/// A count, which may be a lower bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Count {

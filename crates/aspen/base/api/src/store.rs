@@ -44,9 +44,9 @@ pub struct CompareAndSwapResult {
 }
 
 /// A future answer of a store.
-pub trait Answer<T>: Future<Output = Result<T, ApiError>> + Send {}
+pub trait StoreFuture<T>: Future<Output = Result<T, ApiError>> + Send {}
 
-impl<T, F: Future<Output = Result<T, ApiError>> + Send> Answer<T> for F {}
+impl<T, F: Future<Output = Result<T, ApiError>> + Send> StoreFuture<T> for F {}
 
 /// The replicated store.
 ///
@@ -55,16 +55,16 @@ impl<T, F: Future<Output = Result<T, ApiError>> + Send> Answer<T> for F {}
 /// leave open whether a write happened; every other error means that it did not and will not.
 pub trait KeyValueStore: Send + Sync + 'static {
     /// Reads one key.
-    fn read(&self, read: ReadKey) -> impl Answer<ReadResult>;
+    fn read(&self, read: ReadKey) -> impl StoreFuture<ReadResult>;
 
     /// Reads several keys at one revision.
-    fn batch_read(&self, read: BatchRead) -> impl Answer<BatchReadResult>;
+    fn batch_read(&self, read: BatchRead) -> impl StoreFuture<BatchReadResult>;
 
     /// Reads one page of a scan.
-    fn scan(&self, scan: ScanKeys) -> impl Answer<ScanResult>;
+    fn scan(&self, scan: ScanKeys) -> impl StoreFuture<ScanResult>;
 
     /// Reads what happened to the keys of a range, and waits for it if asked to.
-    fn changes(&self, read: ReadChanges) -> impl Answer<ChangesResult>;
+    fn changes(&self, read: ReadChanges) -> impl StoreFuture<ChangesResult>;
 
     /// Runs a transaction, at most once for each id, however often it is repeated under it: a
     /// repetition gets the first answer. A store that names its writes itself, as a client does,
@@ -73,40 +73,41 @@ pub trait KeyValueStore: Send + Sync + 'static {
         &self,
         id: Option<RequestId>,
         transaction: Transact,
-    ) -> impl Answer<TransactResult>;
+    ) -> impl StoreFuture<TransactResult>;
 
     /// Grants a lease.
-    fn grant_lease(&self, grant: LeaseGrant) -> impl Answer<LeaseGrantResult>;
+    fn grant_lease(&self, grant: LeaseGrant) -> impl StoreFuture<LeaseGrantResult>;
 
     /// Ends a lease and its keys.
-    fn revoke_lease(&self, revoke: LeaseRevoke) -> impl Answer<LeaseRevokeResult>;
+    fn revoke_lease(&self, revoke: LeaseRevoke) -> impl StoreFuture<LeaseRevokeResult>;
 
     /// Renews a lease.
-    fn keep_lease_alive(&self, keepalive: LeaseKeepalive) -> impl Answer<LeaseKeepaliveResult>;
+    fn keep_lease_alive(&self, keepalive: LeaseKeepalive)
+    -> impl StoreFuture<LeaseKeepaliveResult>;
 
     /// Tells how long a lease lives.
-    fn lease_time_to_live(&self, of: LeaseTimeToLive) -> impl Answer<LeaseTimeToLiveResult>;
+    fn lease_time_to_live(&self, of: LeaseTimeToLive) -> impl StoreFuture<LeaseTimeToLiveResult>;
 
     /// Reads one page of the list of leases.
-    fn list_leases(&self, list: LeaseList) -> impl Answer<LeaseListResult>;
+    fn list_leases(&self, list: LeaseList) -> impl StoreFuture<LeaseListResult>;
 
     /// Runs a transaction.
-    fn transact(&self, transaction: Transact) -> impl Answer<TransactResult> {
+    fn transact(&self, transaction: Transact) -> impl StoreFuture<TransactResult> {
         self.transact_once(None, transaction)
     }
 
     /// Reads the newest value, linearizably.
-    fn get(&self, key: Key) -> impl Answer<ReadResult> {
+    fn get(&self, key: Key) -> impl StoreFuture<ReadResult> {
         self.read(ReadKey::newest(key))
     }
 
     /// Reads what the nearest node has applied.
-    fn get_local(&self, key: Key) -> impl Answer<ReadResult> {
+    fn get_local(&self, key: Key) -> impl StoreFuture<ReadResult> {
         self.read(ReadKey { consistency: Consistency::Stale, ..ReadKey::newest(key) })
     }
 
     /// Makes several changes in order, all or none.
-    fn write(&self, operations: Vec<WriteOperation>) -> impl Answer<WriteResult> {
+    fn write(&self, operations: Vec<WriteOperation>) -> impl StoreFuture<WriteResult> {
         async move {
             let result = self.transact(Transact::always(operations)).await?;
             Ok(WriteResult { revision: result.revision })
@@ -114,7 +115,7 @@ pub trait KeyValueStore: Send + Sync + 'static {
     }
 
     /// Sets a key, clearing the time to live and the lease that it had.
-    fn set(&self, key: Key, value: impl Into<Bytes> + Send) -> impl Answer<WriteResult> {
+    fn set(&self, key: Key, value: impl Into<Bytes> + Send) -> impl StoreFuture<WriteResult> {
         self.write(vec![WriteOperation::set(key, value)])
     }
 
@@ -124,12 +125,12 @@ pub trait KeyValueStore: Send + Sync + 'static {
         key: Key,
         value: impl Into<Bytes> + Send,
         lifetime: Lifetime,
-    ) -> impl Answer<WriteResult> {
+    ) -> impl StoreFuture<WriteResult> {
         self.write(vec![WriteOperation::Set { key, value: value.into(), lifetime }])
     }
 
     /// Deletes a key.
-    fn delete(&self, key: Key) -> impl Answer<DeleteResult> {
+    fn delete(&self, key: Key) -> impl StoreFuture<DeleteResult> {
         async move {
             let transaction = Transact::always([WriteOperation::Delete { key }]);
             let result = self.transact(transaction).await?;
@@ -144,7 +145,7 @@ pub trait KeyValueStore: Send + Sync + 'static {
 
     /// Deletes all keys of a range, however many, and returns their number. It takes several transactions, so
     /// others may see a part of the keys, and a call that fails must be repeated.
-    fn delete_all(&self, range: KeyRange) -> impl Answer<u64> {
+    fn delete_all(&self, range: KeyRange) -> impl StoreFuture<u64> {
         delete_in_batches(self, range)
     }
 
@@ -156,7 +157,7 @@ pub trait KeyValueStore: Send + Sync + 'static {
         expected: Option<Bytes>,
         new_value: impl Into<Bytes> + Send,
         lifetime: Lifetime,
-    ) -> impl Answer<CompareAndSwapResult> {
+    ) -> impl StoreFuture<CompareAndSwapResult> {
         let value = new_value.into();
         let operation = WriteOperation::Set { key: key.clone(), value, lifetime };
         compare_and(self, key, expected, operation)
@@ -167,7 +168,7 @@ pub trait KeyValueStore: Send + Sync + 'static {
         &self,
         key: Key,
         expected: impl Into<Bytes> + Send,
-    ) -> impl Answer<CompareAndSwapResult> {
+    ) -> impl StoreFuture<CompareAndSwapResult> {
         let operation = WriteOperation::Delete { key: key.clone() };
         compare_and(self, key, Some(expected.into()), operation)
     }

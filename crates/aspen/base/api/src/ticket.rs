@@ -8,7 +8,7 @@
 use core::fmt;
 use core::str::FromStr;
 
-use data_encoding::BASE32_NOPAD;
+use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use net_types::PeerAddr;
 use net_wire::{DecodeError, MeshTicket, Reader};
 use thiserror::Error;
@@ -42,13 +42,13 @@ pub struct ClusterId(pub [u8; 32]);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|b| write!(f, "{b:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 
 impl fmt::Debug for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ClusterId({:02x}{:02x}{:02x}..)", self.0[0], self.0[1], self.0[2])
+        write!(f, "ClusterId({}..)", HEXLOWER.encode(&self.0[..3]))
     }
 }
 

@@ -62,7 +62,7 @@ impl Grant {
         }
         match needs {
             Needs::Open | Needs::AnyToken => Ok(None),
-            Needs::Admin(what) => Err(Denied((*what).to_owned())),
+            Needs::Admin(what) | Needs::AdminOf(_, what) => Err(Denied((*what).to_owned())),
             Needs::Rights(rights) => rights.iter().try_fold(None, |reach, right| {
                 let own = self.right(*right)?;
                 Ok(match (reach, own) {
@@ -87,6 +87,8 @@ impl Grant {
             Over::Named(scope, name) => return Err(denied(action, scope, name)),
             Over::AnyName(scope) if self.named.iter().any(|own| own.is_in(scope)) => {}
             Over::AnyName(scope) => return Err(Denied(format!("use any {}", scope.name()))),
+            Over::AnyScope if !self.named.is_empty() => {}
+            Over::AnyScope => return Err(Denied(format!("{action} any job, log or repository"))),
             Over::LeaseKeys => {
                 self.some(action)?;
                 let own =

@@ -11,7 +11,7 @@ use aspen_api::codec::{DecodeError, Input, Wire};
 use aspen_api::limits::{MAX_TOKEN_BYTES, MAX_TOKEN_CAPABILITIES};
 use aspen_api::{Key, SecretText};
 use bytes::Bytes;
-use data_encoding::BASE32_NOPAD;
+use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use net_crypto::{EntityKeypair, SIGNATURE_BYTES, verify};
 use net_types::EntityId;
 use thiserror::Error;
@@ -149,7 +149,7 @@ pub struct TokenId(pub [u8; 32]);
 
 impl fmt::Display for TokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|b| write!(f, "{b:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 
@@ -163,6 +163,11 @@ impl TokenId {
     /// The name of the token with this record.
     pub fn of(record: &[u8]) -> Self {
         Self(*blake3::hash(record).as_bytes())
+    }
+
+    /// The name under which a trusted key is revoked, and with it all its tokens. No token has this name.
+    pub fn of_issuer(key: &EntityId) -> Self {
+        Self(blake3::derive_key("aspen-token-issuer-v1", key.as_bytes()))
     }
 }
 

@@ -29,7 +29,7 @@ pub enum Rejection {
     /// The chain is too long, or its tokens do not belong to each other.
     #[error("the token was not delegated correctly: {0}")]
     Chain(&'static str),
-    /// It, or one that it rests on, was taken back.
+    /// It, a token that it was delegated from, or the key of its issuer was revoked.
     #[error("the token was revoked")]
     Revoked,
 }
@@ -39,7 +39,8 @@ pub enum Rejection {
 pub struct Verified {
     /// What it allows.
     pub grant: Grant,
-    /// It and those that it rests on, each of which can be taken back.
+    /// All that can be revoked to end it: the token, the tokens that it was delegated from, and last the key of
+    /// the trusted issuer.
     pub chain: Vec<TokenId>,
     /// First and last Unix second at which it holds, clock skew included.
     pub valid: (u64, u64),
@@ -68,8 +69,7 @@ impl Verifier<'_> {
     /// Checks the record of a token and all that it rests on. Whether one of them was revoked is the
     /// caller's to look up, by [`Verified::chain`].
     ///
-    /// Signatures come last, the root's first: who has no token of a root has one of them checked at
-    /// most, however long the chain.
+    /// Signatures come last, the root's first: a forged chain costs one signature check, however long it is.
     pub fn verify(&self, record: Bytes) -> Result<Verified, Rejection> {
         let mut chain = vec![Token::unchecked(record)?];
         if let Audience::Key { key } = &chain[0].claims().audience
@@ -99,7 +99,7 @@ impl Verifier<'_> {
         chain.iter().rev().try_for_each(Token::check_signature)?;
         Ok(Verified {
             grant: Grant::new(chain[0].claims().capabilities.clone()),
-            chain: chain.iter().map(Token::id).collect(),
+            chain: chain.iter().map(Token::id).chain([TokenId::of_issuer(&root.issuer)]).collect(),
             valid,
             root: root.issuer,
             holder: holder(&chain),
@@ -208,7 +208,7 @@ mod tests {
     fn a_roots_token_holds_for_its_audience_in_its_time() {
         let token = Token::sign(&key(1), held_by(2, &["read:"])).unwrap();
         let verified = verify(&token, 2, NOW).unwrap();
-        assert_eq!(verified.chain, [token.id()]);
+        assert_eq!(verified.chain, [token.id(), TokenId::of_issuer(&entity(1))]);
         assert_eq!(verified.valid, (NOW - 70, NOW + 159), "a minute of skew on both ends");
         assert_eq!(verify(&token, 3, NOW), Err(Rejection::ForAnother));
         assert!(verify(&token, 2, NOW - 70).is_ok() && verify(&token, 2, NOW + 159).is_ok());
@@ -225,7 +225,7 @@ mod tests {
         let root = Token::sign(&key(1), held_by(2, &["full:app/", "delegate"])).unwrap();
         let narrower = root.delegate(&key(2), held_by(3, &["read:app/x"])).unwrap();
         let verified = verify(&narrower, 3, NOW).unwrap();
-        assert_eq!(verified.chain, [narrower.id(), root.id()]);
+        assert_eq!(verified.chain, [narrower.id(), root.id(), TokenId::of_issuer(&entity(1))]);
         assert_eq!(verified.grant, Grant::new(narrower.claims().capabilities.clone()));
 
         let chain =
@@ -258,7 +258,7 @@ mod tests {
         }
         let last = 10 + MAX_DELEGATION_DEPTH;
         let verified = verify(&token, last, NOW).unwrap();
-        assert_eq!(verified.chain.len(), usize::from(MAX_DELEGATION_DEPTH) + 1);
+        assert_eq!(verified.chain.len(), crate::limits::MAX_CHAIN_IDS);
         let longer = token.delegate(&key(last), held_by(last + 1, &all)).unwrap();
         assert_eq!(
             verify(&longer, last + 1, NOW),

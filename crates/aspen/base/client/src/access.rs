@@ -62,7 +62,7 @@ impl Access {
         *self.member.borrow()
     }
 
-    /// The member, and those that take its place if it is lost.
+    /// The member, and its fallbacks.
     pub fn members(&self) -> watch::Receiver<NodeId> {
         self.member.clone()
     }

@@ -24,7 +24,7 @@ const PLACE_WITHIN: Duration = Duration::from_secs(10);
 /// Members that see no quorum. If the others cannot do better, there is
 /// nothing to wait for.
 #[derive(Default)]
-pub(crate) struct DeadEnds {
+pub(crate) struct QuorumlessMembers {
     peers: Vec<usize>,
     /// Until when the others may do better.
     until: Option<Instant>,
@@ -32,13 +32,13 @@ pub(crate) struct DeadEnds {
     place_until: Option<Instant>,
 }
 
-impl DeadEnds {
+impl QuorumlessMembers {
     fn note(&mut self, peer: usize, now: Instant) {
         self.peers.push(peer);
         self.until.get_or_insert(now + BETTER_WITHIN);
     }
 
-    /// A member sees enough voters, so that another one that does not stands alone.
+    /// A member sees enough voters, so a member that does not is isolated.
     fn clear(&mut self) {
         (self.peers, self.until) = Default::default();
     }
@@ -55,7 +55,7 @@ impl DeadEnds {
     }
 }
 
-/// What is known of the attempts so far, for the error when time runs out.
+/// A summary of the attempts so far, for the error when time runs out.
 #[derive(Default)]
 pub(crate) struct Attempts {
     /// Whether it has an id, under which the store remembers its outcome.
@@ -68,7 +68,7 @@ pub(crate) struct Attempts {
     pub(crate) is_open: bool,
     pub(crate) last_refusal: Option<ApiError>,
     pub(crate) last_silence: Option<String>,
-    pub(crate) dead_ends: DeadEnds,
+    pub(crate) dead_ends: QuorumlessMembers,
 }
 
 impl Attempts {

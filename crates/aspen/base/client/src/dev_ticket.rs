@@ -53,7 +53,7 @@ pub enum TicketFileError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         source: ClusterTicketError,
     },
     /// It is the text of a ticket, which is not repeated here, but not a whole one.
@@ -62,7 +62,7 @@ pub enum TicketFileError {
     /// It is neither.
     #[error("{given:?} is neither a ticket (it would start with \"aspen\") nor an existing file")]
     Neither {
-        /// What was given.
+        /// The given text.
         given: String,
     },
 }
@@ -146,8 +146,8 @@ fn parse(path: &Path, text: Option<SecretText>) -> Result<Option<ClusterTicket>,
     text.map(|text| text.expose().trim().parse().map_err(malformed)).transpose()
 }
 
-/// Whether a file with a secret is one that only its reader, and root, can read or have written. One of
-/// root's may be readable by a group: a user is given it in no other way.
+/// Whether only the reader and root can read a secret file, or can have written it. One of root's may be
+/// readable by a group: a user is given it in no other way.
 pub fn is_private(file: &Metadata) -> bool {
     let others = match file.uid() {
         owner if owner == rustix::process::getuid().as_raw() => 0o077,
@@ -157,8 +157,8 @@ pub fn is_private(file: &Metadata) -> bool {
     file.is_file() && file.mode() & others == 0
 }
 
-/// Whether a file is one that the machine's node leaves to its group. `folder` is [`SERVICE_FOLDER`]: only root
-/// can have made it, so that its owner is the user of the node.
+/// Whether the machine's node shares a file with its group. `folder` is [`SERVICE_FOLDER`]: only root can have
+/// made it, so that its owner is the user of the node.
 fn is_left_to_group(file: &Metadata, folder: &Metadata) -> bool {
     file.is_file() && folder.is_dir() && file.uid() == folder.uid() && file.mode() & 0o027 == 0
 }

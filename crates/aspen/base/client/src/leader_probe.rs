@@ -94,7 +94,7 @@ impl Routing {
         Some(reply.and_then(|reply| LeaderResult::from_newer(reply.0).ok()))
     }
 
-    /// Who is better than `peer` after an answer of the candidate `by`.
+    /// The peer that is better than `peer` after an answer of the candidate `by`.
     fn judge_probe(
         &self,
         peer: usize,

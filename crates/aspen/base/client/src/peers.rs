@@ -11,7 +11,7 @@ use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::MAX_CLIENT_SESSIONS;
 
-/// Members that are learnt from others beside those of the ticket.
+/// Members that are learnt from others in addition to the ticket's members.
 const MAX_LEARNT: usize = MAX_TICKET_PEERS;
 
 /// The members by index. Indexes stay valid: there are never fewer.
@@ -42,8 +42,8 @@ impl Peers {
         self.peers.iter().map(|peer| peer.entity_id)
     }
 
-    /// The index of a member that another one named. A known one takes on the addresses named, beside
-    /// those of the ticket; an unknown one is added if the caller wants that and there is room.
+    /// The index of a member that another one named. A known peer gets the named addresses in addition to the
+    /// ticket's; an unknown peer is added if the caller wants that and there is room.
     pub(crate) fn learn(&mut self, mut named: PeerAddr, may_add: bool) -> Option<usize> {
         if let Some(at) = self.peers.iter().position(|peer| peer.entity_id == named.entity_id) {
             if !named.addrs.is_empty() {
@@ -92,8 +92,8 @@ impl Peers {
         (!self.has_session(peer)).then(|| self.peers[peer].clone())
     }
 
-    /// Notes that a session with a peer is used, and returns the one that ends to make room. One that is
-    /// only being made does not count: nothing was sent on it.
+    /// Notes that a session with a peer is used, and returns the session that ends to make room. A session in
+    /// its handshake does not count: nothing was sent on it.
     pub(crate) fn use_session(&mut self, entity: EntityId) -> Option<NodeId> {
         if self.sessions.last() == Some(&entity) {
             return None;

@@ -153,7 +153,7 @@ impl Requests {
                 }
                 Attempt::Refused(error) if attempts.may_have_new_id(&error) => {
                     attempts.ids += 1;
-                    self.look_at_revision(peer, until).await;
+                    self.probe_revision(peer, until).await;
                     (id, body) = self.replace_id(id, &body)?;
                     continue;
                 }
@@ -344,7 +344,7 @@ impl Requests {
     }
 
     /// Asks a peer how far it has applied the log, which [`Routing::ask`] takes note of.
-    async fn look_at_revision(&self, peer: usize, until: Instant) {
+    async fn probe_revision(&self, peer: usize, until: Instant) {
         let left = until.saturating_duration_since(Instant::now());
         let body = self.routing.frame(&GetRaftMetrics {}, RequestId::NONE);
         if let Err(error) = self.routing.ask(peer, body, left, &AtomicBool::new(false)).await {

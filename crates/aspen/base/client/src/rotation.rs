@@ -146,7 +146,7 @@ impl Rotation {
         (peer, wait.max(ROUND_WAIT))
     }
 
-    /// The next peer in order that may be asked now, or else the one that may be soonest.
+    /// The next peer in order that may be asked now, or else the peer whose wait ends first.
     fn next(&mut self, now: Instant) -> (usize, Duration) {
         if self.peers.iter().all(|peer| peer.silent_attempts >= MAX_SILENT_ATTEMPTS) {
             self.peers.iter_mut().for_each(|peer| peer.silent_attempts = 0);

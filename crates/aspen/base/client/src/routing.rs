@@ -27,10 +27,9 @@ pub(crate) struct Routing {
     token: Option<Bytes>,
     should_follow_leader: bool,
     pub(crate) peers: Mutex<Peers>,
-    /// The peer to ask first what only the leader answers: the one that did so last, or was found to
-    /// lead.
+    /// The presumed leader: the peer that last answered as the leader, or was reported to lead.
     preferred: watch::Sender<usize>,
-    /// The peer to ask first what any can answer.
+    /// The first peer to try for requests that any member can answer.
     answering: watch::Sender<usize>,
     /// The newest revision seen in an answer.
     seen: AtomicU64,
@@ -204,7 +203,7 @@ impl Routing {
         }
     }
 
-    /// Has a peer asked first from now on, and those whose peer is silent told.
+    /// Prefers a peer from now on, and notifies the requests whose peer is silent.
     pub(crate) fn choose(&self, peer: usize, audience: Audience) {
         let set = |choice: &watch::Sender<usize>| {
             choice.send_if_modified(|chosen| std::mem::replace(chosen, peer) != peer);

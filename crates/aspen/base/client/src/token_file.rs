@@ -24,7 +24,7 @@ pub enum TokenFileError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         source: TokenError,
     },
 }

@@ -9,7 +9,8 @@ use thiserror::Error;
 /// What a system adds to its node. Everything is optional.
 #[derive(Default)]
 pub struct Part {
-    /// Work in the background. The node polls it once all services have started, and drops it when it stops.
+    /// Work in the background. It runs on [`Site::pool`](crate::Site::pool) once all services have started,
+    /// until the node stops.
     pub work: Vec<BoxFuture<'static, ()>>,
     /// Answer requests.
     pub services: Vec<Arc<dyn Service>>,
@@ -43,7 +44,7 @@ impl Tables {
 pub struct InvalidSetting {
     /// The flag, such as `--s3-port`.
     pub name: &'static str,
-    /// What is wrong with it, and what to do.
+    /// The problem, and how to fix it.
     pub text: String,
 }
 

@@ -78,8 +78,10 @@ impl<K: Ord, V> Passes<K, V> {
         if !is_counted && !state.has_room(team, self.capacity) {
             let whose = team.map(|team| format!(" of the team {team}")).unwrap_or_default();
             let text = format!(
-                "too many clients{whose} use {} of this node. Reuse clients, or try again in two minutes",
-                self.subject
+                "too many clients{whose} use {} of this node. Reuse clients, or try again in {} s",
+                self.subject,
+                // The passes of others last as long as this one would.
+                until.saturating_duration_since(Instant::now()).as_secs_f64().ceil()
             );
             return Err(ApiError::new(ErrorCode::AtCapacity, text));
         }
@@ -124,5 +126,12 @@ mod tests {
         assert_eq!(fill(1_000, Some("b"), until), 16);
         assert_eq!(fill(2_000, None, until), 4);
         assert_eq!(fill(0, Some("a"), until), 80, "known clients renew their passes");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_says_how_long_passes_last() {
+        let until = Instant::now() + Duration::from_secs(10);
+        let refused = Passes::new("the repositories", 0).admit(1, None, until, |_| ());
+        assert!(refused.is_err_and(|error| error.message.ends_with("try again in 10 s")));
     }
 }

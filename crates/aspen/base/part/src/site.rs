@@ -10,8 +10,10 @@ use aspen_api::{ApiError, RequestId};
 use aspen_auth::Verified;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
-use net_blobs::{Blobs, DatabaseRoom};
+use net_blobs::Blobs;
+use net_disk::Room;
 use net_node::MeshNode;
+use tokio::runtime::Handle;
 
 use crate::Tables;
 
@@ -67,8 +69,11 @@ pub struct Site {
     pub guarded_store: AnyStore,
     /// The blobs that the members store for each other. They answer once the node has started.
     pub blobs: Blobs,
-    /// The room on this node's disk that blobs leave to the store.
-    pub store_room: DatabaseRoom,
+    /// The room on this node's disk. Count the files of a team in an account, so that they stay within its share.
+    pub room: Room,
+    /// A runtime with several threads, beside the thread of consensus and the mesh. Doors and
+    /// [`Part::work`](crate::Part::work) run on it. Requests from the mesh do not: spawn their long work here.
+    pub pool: Handle,
     /// How the node's ports listen.
     pub ports: Ports,
     /// The tables of all parts.

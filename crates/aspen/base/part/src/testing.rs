@@ -71,7 +71,8 @@ pub async fn site(
         guarded_store: store.clone(),
         store,
         blobs: Blobs::through(&mesh, mesh.node_id()),
-        store_room: net_blobs::DatabaseRoom::default(),
+        room: net_disk::Room::default(),
+        pool: tokio::runtime::Handle::current(),
         ports: Ports {
             host: Ipv4Addr::LOCALHOST.into(),
             has_tls: false,

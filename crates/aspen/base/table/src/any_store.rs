@@ -11,7 +11,7 @@ use aspen_api::lease::{
     LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
 use aspen_api::service::BoxFuture;
-use aspen_api::{Answer, ApiError, KeyValueStore, RequestId};
+use aspen_api::{ApiError, KeyValueStore, RequestId, StoreFuture};
 
 /// Any [`KeyValueStore`], at the price of one allocation for each call. Clones are handles of the same store.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ macro_rules! forward {
         }
 
         impl KeyValueStore for AnyStore {
-            $(fn $method(&self, $($name: $type),*) -> impl Answer<$reply> {
+            $(fn $method(&self, $($name: $type),*) -> impl StoreFuture<$reply> {
                 Boxed::$method(&*self.0, $($name),*)
             })*
         }

@@ -3,12 +3,15 @@
 //! Invariant: two different row keys never give the same key. Only the last part may contain the text that
 //! separates the parts.
 
+use core::cmp::Ordering;
 use core::fmt;
 use core::str::FromStr;
 use std::io::Write;
 
-use aspen_api::{ApiError, ErrorCode, Key};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, Prefix};
 use bytes::Bytes;
+
+use crate::table::too_long;
 
 /// A name that can be a part of a [`RowKey`]. Its text must parse back to the same name.
 pub trait KeyPart: fmt::Display + FromStr + Clone + Send + Sync + 'static {
@@ -181,10 +184,31 @@ impl Pattern {
 
     /// The key with these parts. With fewer parts, the start of all keys that have them.
     pub(crate) fn fill(self, parts: &impl RowKey) -> Result<Vec<u8>, ApiError> {
+        self.write(|key| parts.write_parts(key))
+    }
+
+    /// The keys with these first parts, which a caller has named. `INVALID_REQUEST` if there are too many.
+    pub(crate) fn range(self, parts: &[Key]) -> Result<KeyRange, ApiError> {
+        let most = self.0.matches("{}").count();
+        let start = self.write(|key| parts.iter().take(most).for_each(|part| key.part(part)))?;
+        match parts.len().cmp(&most) {
+            Ordering::Less => Prefix::new(start).map(KeyRange::from).map_err(too_long),
+            Ordering::Equal => {
+                let end = [&start[..], &[0]].concat();
+                KeyRange::new(start, Some(Bytes::from(end))).map_err(too_long)
+            }
+            Ordering::Greater => {
+                let text = format!("too many parts of a key: the keys of this table have {most}");
+                Err(ApiError::new(ErrorCode::InvalidRequest, text))
+            }
+        }
+    }
+
+    fn write(self, parts: impl FnOnce(&mut KeyWriter)) -> Result<Vec<u8>, ApiError> {
         let (prefix, rest) = before_part(self.0);
         let mut key = KeyWriter { bytes: Vec::with_capacity(64), rest, error: None };
         key.bytes.extend_from_slice(prefix.as_bytes());
-        parts.write_parts(&mut key);
+        parts(&mut key);
         key.error.map_or(Ok(key.bytes), Err)
     }
 

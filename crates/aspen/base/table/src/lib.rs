@@ -9,12 +9,16 @@
 //! site.update(request_id, |txn| async move { .. }).await?;   a change that depends on rows (Txn)
 //! ```
 //!
+//! A table with [columns](Table::columns) can also be read by its [readers](Table::readers), through [`requests`].
+//!
 //! Invariants: each key belongs to one table and names one row; a transaction commits only if no row that it
 //! has read has changed; reading a damaged row by its key fails, while scans and watches skip and log it.
 
 mod any_store;
+mod column;
 mod key;
 pub mod limits;
+pub mod requests;
 mod scan;
 mod table;
 mod txn;
@@ -22,6 +26,7 @@ mod update;
 mod watch;
 
 pub use any_store::AnyStore;
+pub use column::Column;
 pub use key::{Hex, KeyPart, KeyWriter, Only, RowKey, StartsWith};
 pub use scan::{Change, Page, Scan};
 pub use table::{AnyTable, Digest, Row, Table, check_tables};

@@ -14,7 +14,7 @@ use crate::watch::Watch;
 ///
 /// A name that does not fit into a key fails the call that reads.
 #[must_use]
-pub struct Scan<K, V> {
+pub struct Scan<K: 'static, V: 'static> {
     table: Table<K, V>,
     /// The request for the next page; `None` after the last page.
     next: Result<Option<ScanKeys>, ApiError>,

@@ -1,17 +1,22 @@
 //! The declaration of a table, and its single rows.
 
-use core::marker::PhantomData;
+use std::collections::BTreeSet;
 
 use aspen_api::codec::Wire;
-use aspen_api::kv::{BatchRead, Consistency, Item, ReadKey, WriteOperation};
+use aspen_api::kv::{BatchRead, Consistency, Item, KeyValue, ReadKey, WriteOperation};
+use aspen_api::service::Caller;
 use aspen_api::{
-    ApiError, ErrorCode, Key, KeyValueStore, LeaseId, LogTime, RESERVED_PREFIXES, Revision,
+    ApiError, ClusterTime, ErrorCode, Key, KeyRange, KeyValueStore, LeaseId, LogTime,
+    RESERVED_PREFIXES, Revision, Scope,
 };
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::column::{Column, NameOf, Readers};
 use crate::key::{Pattern, RowKey};
+use crate::limits::MAX_TABLES;
+use crate::requests::{Cell, TableInfo};
 use crate::scan::Scan;
 
 /// The hash that names a blob.
@@ -21,13 +26,14 @@ pub type Digest = [u8; 32];
 type BlobsOf<V> = fn(&V) -> Vec<Digest>;
 
 /// The rows of one kind: their keys `K`, their values `V`, and how both are stored. Declare it as a constant.
-pub struct Table<K, V> {
+pub struct Table<K: 'static, V: 'static> {
     name: &'static str,
     pub(crate) pattern: Pattern,
     encode: fn(&V) -> Result<Bytes, String>,
     decode: fn(Bytes) -> Result<V, String>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
-    key: PhantomData<fn() -> K>,
+    columns: &'static [Column<K, V>],
+    readers: Readers<K, V>,
 }
 
 impl<K, V> Clone for Table<K, V> {
@@ -95,7 +101,30 @@ impl<K, V> Table<K, V> {
         encode: fn(&V) -> Result<Bytes, String>,
         decode: fn(Bytes) -> Result<V, String>,
     ) -> Self {
-        Self { name, pattern: Pattern(pattern), encode, decode, blobs: None, key: PhantomData }
+        let (pattern, readers) = (Pattern(pattern), Readers::ADMINISTRATORS);
+        Self { name, pattern, encode, decode, blobs: None, columns: &[], readers }
+    }
+
+    /// Declares all that readers see of a row. Nobody can read a table without columns. Never show a secret,
+    /// its salt or its hash, or data that needs another right than the table's.
+    ///
+    /// Closures need the types of the table: write `Table::<K, V>::new(..)`.
+    #[must_use]
+    pub const fn columns(self, columns: &'static [Column<K, V>]) -> Self {
+        Self { columns, ..self }
+    }
+
+    /// Opens each row to the callers who may read its name in a scope. Otherwise only administrators read the
+    /// table. The system's own requests must show these callers the same rows and columns.
+    #[must_use]
+    pub const fn readers(self, scope: Scope, name: NameOf<K, V>) -> Self {
+        Self { readers: Readers { named: Some((scope, name)), ..self.readers }, ..self }
+    }
+
+    /// A further condition for [`Table::readers`], such as the team that owns a row. Administrators are exempt.
+    #[must_use]
+    pub const fn only_if(self, only_if: fn(&Caller, &K, &V) -> bool) -> Self {
+        Self { readers: Readers { only_if, ..self.readers }, ..self }
     }
 
     /// Declares the blobs that a row needs. The cluster keeps them under `name` while the row exists, and
@@ -224,6 +253,20 @@ pub trait AnyTable: Send + Sync {
 
     /// The blobs that a row needs. `INTERNAL_ERROR` if the row is damaged.
     fn blobs_of(&self, key: &Key, value: Bytes) -> Result<Vec<Digest>, ApiError>;
+
+    /// Its columns and its readers.
+    fn info(&self) -> TableInfo;
+
+    /// The keys of the rows with these first parts. `INVALID_REQUEST` if no key can have them.
+    fn range(&self, parts: &[Key]) -> Result<KeyRange, ApiError>;
+
+    /// The cells of a row, or `None` if the caller may not read it. `INTERNAL_ERROR` if the row is damaged.
+    fn cells(
+        &self,
+        caller: &Caller,
+        row: KeyValue,
+        now: &ClusterTime,
+    ) -> Result<Option<Vec<Cell>>, ApiError>;
 }
 
 impl<K: RowKey, V> AnyTable for Table<K, V> {
@@ -247,11 +290,35 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
         let value = self.decode(key, value)?;
         Ok(self.blobs.map_or_else(Vec::new, |(_, of)| of(&value)))
     }
+
+    fn info(&self) -> TableInfo {
+        let columns = self.columns.iter().map(Column::info).collect();
+        let scope = self.readers.named.map(|(scope, _)| scope);
+        TableInfo { name: self.name.to_owned(), columns, scope }
+    }
+
+    fn range(&self, parts: &[Key]) -> Result<KeyRange, ApiError> {
+        self.pattern.range(parts)
+    }
+
+    fn cells(
+        &self,
+        caller: &Caller,
+        row: KeyValue,
+        now: &ClusterTime,
+    ) -> Result<Option<Vec<Cell>>, ApiError> {
+        let Row { key, value, .. } = self.row(&row.key, row.item)?;
+        let cells = || self.columns.iter().map(|column| column.cell(&key, &value, now)).collect();
+        Ok(self.readers.include(caller, &key, &value).then(cells))
+    }
 }
 
 /// Checks that the tables of a node have distinct names and keys, and that users cannot write their rows as
 /// plain keys. The error names the first table that breaks a rule.
 pub fn check_tables(tables: &[&dyn AnyTable]) -> Result<(), String> {
+    if tables.len() > MAX_TABLES {
+        return Err(format!("a node has at most {MAX_TABLES} tables"));
+    }
     for (index, table) in tables.iter().enumerate() {
         let (name, prefix) = (table.name(), table.prefix());
         if !table.is_well_formed() {
@@ -260,12 +327,26 @@ pub fn check_tables(tables: &[&dyn AnyTable]) -> Result<(), String> {
         if !RESERVED_PREFIXES.iter().any(|reserved| prefix.starts_with(reserved)) {
             return Err(format!("the keys of the table {name} are not reserved: begin with _sys:"));
         }
+        check_columns(&table.info())?;
         for other in &tables[..index] {
             let overlaps = prefix.starts_with(other.prefix()) || other.prefix().starts_with(prefix);
             if overlaps || other.name() == name {
                 return Err(format!("the tables {name} and {} share a name or keys", other.name()));
             }
         }
+    }
+    Ok(())
+}
+
+fn check_columns(table: &TableInfo) -> Result<(), String> {
+    let TableInfo { name, columns, scope } = table;
+    table.check().map_err(|error| format!("the table {name} exceeds a limit: {error}"))?;
+    if scope.is_some() && columns.is_empty() {
+        return Err(format!("the table {name} has readers, but no columns"));
+    }
+    let names: BTreeSet<_> = columns.iter().map(|column| &column.name).collect();
+    if names.len() < columns.len() {
+        return Err(format!("two columns of the table {name} share a name"));
     }
     Ok(())
 }

@@ -211,7 +211,7 @@ impl Txn {
         let needs_room = !state.is_allowed_on_full_disk && state.grows();
         drop(state);
         let member = self.0.transactor.member.as_ref().filter(|_| needs_room);
-        member.map_or(Ok(()), |member| member.ensure_room())
+        member.map_or(Ok(()), |member| member.check_disk_space())
     }
 
     /// Whether the rows that it has read existed together at some revision.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgAction, Parser};
 use net_commands::input::parse_time;
+use net_types::EXIT_CODES;
 
 use crate::commands::Command;
-use net_console::EXIT_CODES;
 
 /// Longest time for a command.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -34,6 +34,7 @@ mod secrets_call;
 mod semaphore;
 mod sequence;
 mod service;
+mod table;
 pub(crate) mod token;
 mod top;
 mod transit;
@@ -190,6 +191,9 @@ pub(crate) enum OfCluster {
     PluginKeys(PluginKeysCommand),
     #[command(flatten)]
     Mesh(mesh::MeshCommand),
+    /// Read jobs, repositories, objects and more as tables.
+    #[command(subcommand)]
+    Table(table::TableCommand),
     /// Inspect and change the cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -201,7 +205,7 @@ Examples:
   aspen-cli top --once | grep SILENT
   aspen-cli --json top | jq .writes_per_second")]
     Top(TopArguments),
-    /// Create, inspect, delegate and revoke access tokens.
+    /// Create, inspect, delegate and revoke access tokens, and manage the keys that sign them.
     #[command(subcommand)]
     Token(TokenCommand),
 }
@@ -248,6 +252,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Run(_)
         | OfCluster::PluginKeys(_)
         | OfCluster::Mesh(_)
+        | OfCluster::Table(_)
         | OfCluster::Top(_)
         | OfCluster::Token(_) => Ok(()),
     }
@@ -289,11 +294,11 @@ pub(crate) async fn run(
         OfCluster::Run(arguments) => run::run(client, token, arguments).await,
         OfCluster::Plugin(command) => plugin::run(client, command).await,
         OfCluster::PluginKeys(command) => plugin_keys::run(client, command).await,
-        OfCluster::Mesh(command) => mesh::run(client, command).await,
+        OfCluster::Mesh(command) => mesh::run(client, token, command).await,
         OfCluster::Cluster(command) => cluster::run(client, command).await,
+        OfCluster::Table(command) => table::run(client, command).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
-        OfCluster::Token(TokenCommand::Offline(command)) => token::offline(&command),
-        OfCluster::Token(TokenCommand::Revoke { token }) => token::revoke(client, &token).await,
+        OfCluster::Token(command) => token::run(client, command).await,
     };
     outcome.map(Outcome::of_named)
 }

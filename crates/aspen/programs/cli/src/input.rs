@@ -30,7 +30,7 @@ pub(crate) fn value(typed: Option<String>, file: Option<&Path>) -> Result<Option
 /// A value for a key.
 pub(crate) enum Value {
     Small(Bytes),
-    /// One that has to be stored as a blob.
+    /// A value that must be stored as a blob.
     Large(Box<dyn Read + Send>),
 }
 
@@ -67,7 +67,8 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn BufRead + Send>, Failure> {
     }
 }
 
-/// The bytes of a file, or of standard input for "-". Of one that is too large no more than the limit is kept.
+/// The bytes of a file, or of standard input for "-". Of an input that is too large, only bytes up to the limit
+/// are kept.
 pub(crate) fn read(path: &Path, limit: usize, what: &'static str) -> Result<Vec<u8>, Failure> {
     let fail = |error: std::io::Error| {
         Failure::usage(format!("cannot read the {what} from {}: {error}", named(path)))

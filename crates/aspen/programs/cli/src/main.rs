@@ -1,7 +1,7 @@
 //! The command line of a cluster.
 //!
-//! stdout carries the result alone, stderr everything else, so that a command can stand in a
-//! script. With `--json` there is exactly one document. Exit codes are those of [`outcome::Exit`].
+//! stdout carries the result alone, stderr everything else, so that a command can stand in a script. With
+//! `--json` there is exactly one document. [`outcome::Exit`] lists the exit codes.
 
 mod args;
 mod commands;
@@ -9,7 +9,6 @@ mod dates;
 mod input;
 mod options;
 mod outcome;
-mod print;
 mod ticket;
 mod token;
 mod values;
@@ -21,13 +20,13 @@ use aspen_client::{Client, ClientOptions};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
+use net_commands::{Printer, usage_failure};
 
 use crate::args::Cli;
 use crate::commands::forge::saved::TokenFile;
 use crate::commands::mesh::words;
 use crate::commands::{Command, OfCluster, TokenCommand, TokenSource};
 use crate::outcome::{Exit, Failure, Outcome};
-use crate::print::Printer;
 use crate::ticket::TicketSource;
 
 fn main() -> ExitCode {
@@ -38,11 +37,13 @@ fn main() -> ExitCode {
         Ok(parsed) => parsed,
         Err(error) => return refuse_usage(&error),
     };
-    let printer = Printer::new(cli.json, cli.quiet);
+    let printer = Printer::new(cli.json).quiet(cli.quiet);
     start_logs(cli.verbose);
     match run(cli, source) {
-        Ok(outcome) => printer.outcome(&outcome),
-        Err(failure) => printer.failure(&failure),
+        Ok(outcome) => outcome.print(&printer),
+        Err(failure) => {
+            printer.failure(&Failure { message: words::own(&failure.message), ..failure })
+        }
     }
 }
 
@@ -60,7 +61,7 @@ fn suggest(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// What was typed, and where the ticket comes from.
+/// The parsed command line, and the source of the ticket.
 fn parse() -> Result<(Cli, TicketSource), clap::Error> {
     let matches = words::help(Cli::command()).try_get_matches().map_err(suggest)?;
     let source = match matches.value_source("ticket") {
@@ -145,7 +146,7 @@ fn refuse_usage(error: &clap::Error) -> ExitCode {
         let exit = if is_asked_for { Exit::Done } else { Exit::Usage };
         return ExitCode::from(exit.code());
     }
-    Printer::new(true, true).failure(&net_commands::Failure::from(error).into())
+    Printer::new(true).failure(&usage_failure(error))
 }
 
 fn start_logs(verbose: u8) {

@@ -4,7 +4,7 @@ use aspen_api::Revision;
 use aspen_api::kv::Consistency;
 use clap::{Args, ValueEnum};
 
-/// How fresh a read is.
+/// The freshness of a read.
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 pub(crate) enum Freshness {
     /// The leader confirms that it leads.

@@ -3,22 +3,15 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use aspen_api::kv::{Consistency, ReadChanges, ScanKeys};
-use aspen_api::limits::{MAX_SCAN_LIMIT, MAX_WATCH_WAIT};
-use aspen_api::{ApiError, KeyValueStore, Revision};
 use aspen_auth::{Audience, Capability, Claims, Token};
-use aspen_cluster::{Authorizer, CheckTokens, ClusterNode, TrustMesh};
-use aspen_forge_server::{listed_token, listed_tokens};
+use aspen_cluster::{Authorizer, CheckTokens, TrustMesh};
 use aspen_part::{TokenPolicy, write_private};
 use net_crypto::EntityKeypair;
 use net_types::EntityId;
 
 /// Life of a root token, seconds: a year.
 const ROOT_TOKEN_LIFE: u64 = 365 * 24 * 3_600;
-/// Time between two looks at whether a starting node has caught up with its cluster.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the settings say about tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,7 +20,7 @@ pub(crate) struct TokenSettings {
     pub(crate) is_enabled: bool,
     /// Whether a request without a token is refused.
     pub(crate) is_required: bool,
-    /// Issuers that are trusted; none means the members.
+    /// Issuers that are trusted; none means the keys of the cluster.
     pub(crate) roots: Vec<EntityId>,
     /// Where a root token is to be written, once.
     pub(crate) root_token: Option<PathBuf>,
@@ -75,44 +68,4 @@ impl TokenSettings {
         tracing::info!(path = %path.display(), "root token written");
         Ok(())
     }
-}
-
-/// Tells the node which tokens the store lists, now and after each change. Never returns.
-pub(crate) async fn follow_listed_tokens(node: ClusterNode) {
-    // The node's own copy of the store may lack tokens and members until it has this revision.
-    let first =
-        ScanKeys { is_keys_only: true, limit: Some(1), ..ScanKeys::newest(listed_tokens()) };
-    let current = loop {
-        match node.store().scan(first.clone()).await {
-            Ok(page) => break page.revision,
-            Err(_) => tokio::time::sleep(CATCH_UP_PAUSE).await,
-        }
-    };
-    loop {
-        if let Err(error) = read_listed_tokens(&node, current).await {
-            tracing::debug!(%error, "cannot read the list of tokens");
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-}
-
-/// Reads the list from this node's own copy of the store, and waits until it changes.
-async fn read_listed_tokens(node: &ClusterNode, oldest: Revision) -> Result<(), ApiError> {
-    let all = ScanKeys {
-        is_keys_only: true,
-        limit: Some(MAX_SCAN_LIMIT),
-        ..ScanKeys::newest(listed_tokens())
-    };
-    let store = node.store();
-    let page = store.scan(ScanKeys { consistency: Consistency::Stale, ..all }).await?;
-    if page.revision < oldest {
-        tokio::time::sleep(CATCH_UP_PAUSE).await;
-        return Ok(());
-    }
-    node.set_listed_tokens(page.entries.iter().filter_map(|row| listed_token(&row.key)).collect());
-    let next = ReadChanges::since(listed_tokens(), Revision(page.revision.0 + 1));
-    store
-        .changes(ReadChanges { wait_ms: MAX_WATCH_WAIT.as_millis() as u64, ..next })
-        .await
-        .map(drop)
 }

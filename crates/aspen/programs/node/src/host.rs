@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use aspen_cluster::ClusterNode;
 use aspen_logs::{Faults, ListId, LogService};
-use aspen_part::{Part, Site, TokenPolicy};
+use aspen_part::{Part, Site};
+use data_encoding::HEXLOWER;
 use net_blobs::{Access, StorageOptions, Teams};
 use net_host::{Host, HostError, HostOptions};
 use net_node::NodeId;
@@ -17,7 +18,7 @@ use crate::{counter, maintenance};
 pub(crate) struct Clients {
     pub(crate) blobs: aspen_blobs::Clients,
     pub(crate) logs: aspen_logs::Clients,
-    /// What is wrong with the logs of this member, once it stores some.
+    /// The faults of the logs of this member, once it stores some.
     faults: Faults,
 }
 
@@ -37,7 +38,7 @@ fn list_id(site: Site) -> ListId {
         Box::pin(async move {
             aspen_mesh_secret::ensure_followed(&site).await?;
             let id = site.mesh.derive_key(b"aspen-logs-v1", b"");
-            Ok(id[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+            Ok(HEXLOWER.encode(&id[..16]))
         })
     })
 }
@@ -68,11 +69,11 @@ pub(crate) async fn start(
     let users = clients.blobs.clone();
     let teams: Teams = Arc::new(move |id| users.team(id));
     let blobs = StorageOptions {
-        teams: (site.ports.tokens != TokenPolicy::Ignored).then_some(teams),
+        teams: site.room.has_shares().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
         members: Some(members.clone()),
-        database: Some(site.store_room.clone()),
+        room: Some(site.room.clone()),
         ..StorageOptions::default()
     };
     let id = list_id(site.clone());
@@ -84,6 +85,7 @@ pub(crate) async fn start(
     let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
     let creators = clients.logs.clone();
     let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
+    let logs = net_redex::StorageOptions { teams: teams.clone(), room: site.room.clone(), ..logs };
     let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, ..daemons };
     let remains = Some(maintenance::remains(node));
     let options = HostOptions { logs, blobs, daemons, secret: None, remains };

@@ -4,15 +4,15 @@
 //! for want of a majority makes it worse. `/readyz` tells whether reads are served, `/writablez` whether
 //! writes are. Both also fail while a service says that it is not ready, as secrets do on a sealed node.
 //!
-//! On loopback its callers are those of this machine and need no token; web pages of other sites get nothing.
-//! Beyond loopback it speaks TLS only, these three answer everyone without the reasons, which name members, and
-//! everything else needs a capability token.
+//! On loopback its callers are local and need no token; web pages of other sites get nothing. Beyond loopback
+//! it speaks TLS only, these three answer everyone without the reasons, which name members, and everything else
+//! needs a capability token.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_api::cluster::{Faculty, GetHealth, GetMetrics};
+use aspen_api::cluster::{GetHealth, GetMetrics, HealthCheck};
 use aspen_api::service::{Origin, Services};
 use aspen_cluster::RequestServer;
 use aspen_door::{Access, Credentials, HttpDoor, Refusal, Tls, Web, WebServices};
@@ -108,33 +108,35 @@ impl HttpSettings {
 
 /// Health, readiness and metrics. `tells_reasons`: whether callers hear why the node cannot do something.
 pub(crate) fn pages(tells_reasons: bool) -> Vec<Web> {
-    let health = |path, faculty| {
-        let answer = move |State(services)| judge(services, faculty, tells_reasons);
+    let health = |path, health_check| {
+        let answer = move |State(services)| judge(services, health_check, tells_reasons);
         Web::new(path, Router::new().route("/", get(answer))).open_to(Access::Everyone)
     };
     vec![
-        health("/healthz", Faculty::Alive),
-        health("/readyz", Faculty::Readable),
-        health("/writablez", Faculty::Writable),
+        health("/healthz", HealthCheck::Alive),
+        health("/readyz", HealthCheck::Readable),
+        health("/writablez", HealthCheck::Writable),
         Web::new("/metrics", Router::new().route("/", get(metrics))).open_to(Access::Machine),
     ]
 }
 
 /// 200 if the node can do something, else 503; then a line for each reason why it is not healthy, or why it
 /// cannot do that.
-async fn judge(services: Services, faculty: Faculty, tells_reasons: bool) -> Response {
-    let name = faculty.name();
+async fn judge(services: Services, health_check: HealthCheck, tells_reasons: bool) -> Response {
+    let name = health_check.name();
     let mut health = services.call(None, GetHealth {}).await;
     if let Ok(health) = &mut health {
         // The answer already has the warnings.
-        health.reasons.extend(services.complaints().into_iter().filter(|of| of.prevents.is_some()));
+        health
+            .reasons
+            .extend(services.health_problems().into_iter().filter(|of| of.prevents.is_some()));
     }
     let (status, not, reasons): (_, _, Vec<_>) = match health {
-        Ok(health) if health.can(faculty) => {
+        Ok(health) if health.can(health_check) => {
             (StatusCode::OK, "", health.reasons.into_iter().map(|reason| reason.text).collect())
         }
         Ok(health) => {
-            let obstacles = health.obstacles(faculty).map(|reason| reason.text.clone());
+            let obstacles = health.obstacles(health_check).map(|reason| reason.text.clone());
             (StatusCode::SERVICE_UNAVAILABLE, "not ", obstacles.collect())
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, "not ", vec![error.message]),

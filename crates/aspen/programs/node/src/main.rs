@@ -32,6 +32,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser};
 use net_node::StopSignals;
 use sd_notify::NotifyState;
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use arguments::{Arguments, Command};
 use parts::Parts;
@@ -82,7 +83,26 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    ended(on_one_thread(run(settings)))
+    let Some(pool) = runtime(
+        Builder::new_multi_thread().worker_threads(pool_threads()).thread_name("aspen-pool"),
+    ) else {
+        return ExitCode::FAILURE;
+    };
+    ended(on_one_thread(async move {
+        let end = run(settings, pool.handle().clone()).await;
+        // It ends first, since its tasks may use sockets and timers of this thread.
+        let _ = tokio::task::spawn_blocking(|| pool.shutdown_timeout(LAST_WORK)).await;
+        end
+    }))
+}
+
+/// Threads for doors and background work: one for each core that consensus leaves, and at least two.
+fn pool_threads() -> usize {
+    std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).max(2)
+}
+
+fn runtime(builder: &mut Builder) -> Option<Runtime> {
+    builder.enable_all().build().inspect_err(|error| tracing::error!("cannot start: {error}")).ok()
 }
 
 fn write_man_pages(folder: &Path) -> ExitCode {
@@ -125,29 +145,23 @@ const LAST_WORK: Duration = Duration::from_secs(5);
 
 /// Runs the program's work to its end; `None` when the runtime does not start.
 fn on_one_thread<T>(work: impl Future<Output = T>) -> Option<T> {
-    // One thread: a request, its consensus and its answer stay on it, so that none of them costs
+    // One thread: a request of the mesh, its consensus and its answer stay on it, so that none of them costs
     // a wake-up of another thread. The log's syncs and checkpoints have threads of their own.
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            tracing::error!("cannot start: {error}");
-            return None;
-        }
-    };
+    let runtime = runtime(&mut Builder::new_current_thread())?;
     let done = runtime.block_on(work);
     // A plugin may still compute. Everything that must be on disk is there.
     runtime.shutdown_timeout(LAST_WORK);
     Some(done)
 }
 
-async fn run(settings: Settings) -> Result<(), RunError> {
+async fn run(settings: Settings, pool: Handle) -> Result<(), RunError> {
     // Listened to before anybody can know that the node runs.
     let mut signals = StopSignals::listen().map_err(RunError::Signal)?;
     let parts = tokio::select! {
         biased;
-        parts = Parts::start(settings) => parts?,
-        // What was written until then is as after a crash.
-        () = signals.come() => return Ok(()),
+        parts = Parts::start(settings, pool) => parts?,
+        // The data written so far is in the same state as after a crash.
+        () = signals.recv() => return Ok(()),
     };
     // A service manager waits for this, so that clients find the node once it has started the service.
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {

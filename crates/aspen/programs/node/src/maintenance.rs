@@ -7,7 +7,7 @@ use std::time::Duration;
 use aspen_api::MemberId;
 use aspen_api::cluster::ClusterMember;
 use aspen_cluster::ClusterNode;
-use net_host::Remains;
+use net_host::RemainingWork;
 use net_reconcile::{Reconciler, Task};
 
 const LEADERSHIP: &str = "the leadership of the cluster";
@@ -18,7 +18,7 @@ const IDLE: Duration = Duration::from_secs(3_600);
 
 /// Names the leadership while this member has it, for its report about a maintenance. The only voter of a
 /// cluster cannot give it away, and says so.
-pub(crate) fn remains(node: &ClusterNode) -> Remains {
+pub(crate) fn remains(node: &ClusterNode) -> RemainingWork {
     let node = node.clone();
     Arc::new(move || {
         let why = match node.cluster_state().nodes.iter().filter(|member| member.is_voter).count() {
@@ -42,7 +42,7 @@ struct Yield {
 }
 
 impl Task for Yield {
-    async fn look(&mut self) -> Duration {
+    async fn reconcile(&mut self) -> Duration {
         let conditions = self.reconciler.conditions();
         if !conditions.is_in_maintenance(self.node.info().addr.entity_id.node_id()) {
             return IDLE;
@@ -59,7 +59,10 @@ impl Task for Yield {
                 self.reconciler.begin("hand over", LEADERSHIP, "this node is in maintenance")
         {
             begun.end(
-                self.node.hand_to_one(|id| fit.contains(&id)).await.map_err(|error| error.message),
+                self.node
+                    .transfer_to_any(|id| fit.contains(&id))
+                    .await
+                    .map_err(|error| error.message),
             );
         }
         LOOK

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aspen_api::Level;
 use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
-use aspen_cluster::disk::{Disk, DiskFile, FolderLock, FsDisk, MemoryDisk, is_full};
+use aspen_cluster::disk::{Disk, DiskFile, FolderLock, FsDisk, MemoryDisk, Room, is_full};
 use aspen_cluster::{
     ClusterConfig, ClusterNode, ClusterServices, MeshTransport, Refused, RequestServer,
     check_backup, core_services,
@@ -19,7 +19,7 @@ use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
 use aspen_kv::Intercepted;
 use aspen_logs::forget_names;
 use aspen_mesh_secret::forget_secrets;
-use aspen_part::{AnyStore, InvalidSetting, Ports, Site, Tables};
+use aspen_part::{AnyStore, InvalidSetting, Ports, Site, Tables, TokenPolicy};
 use net_blobs::Blobs;
 use net_detect::Watch;
 use net_door::Doors;
@@ -30,6 +30,7 @@ use net_node::{
 use net_portmap::PortMap;
 use prometheus::core::Collector;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -88,9 +89,9 @@ pub(crate) struct Parts {
 impl Parts {
     /// Starts every part. A folder that was never used becomes a cluster of one node at once,
     /// unless the settings name others to join.
-    pub(crate) async fn start(settings: Settings) -> Result<Self, RunError> {
+    pub(crate) async fn start(settings: Settings, pool: Handle) -> Result<Self, RunError> {
         Self::outlive_file_limits()?;
-        let mut doors = doors(&settings.http)?;
+        let mut doors = doors(&settings.http)?.on(pool.clone());
         let backup = settings.restore.as_deref();
         let backup = backup.map(|path| self::backup(path, settings.top_level)).transpose()?;
         let folder = settings.data_dir.clone();
@@ -129,7 +130,7 @@ impl Parts {
         let around = [Some(doors.collector()), ports.as_ref().map(PortMap::collector)];
         let around = around.into_iter().flatten().collect();
         let clients = Clients::default();
-        let site = site(&settings, &identity, &mesh, &node);
+        let site = site(&settings, &identity, &mesh, &node, pool);
         let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
         all.part.join(clients.part(&site));
         let WebPart { part, pages: part_pages, doors: part_doors } = all;
@@ -149,6 +150,8 @@ impl Parts {
                 forget_names(&node.store()).await.map_err(RunError::Service)?;
                 forget_secrets(&node.store()).await.map_err(RunError::Service)?;
             }
+            // Before the first request, so that each backup has the key of the root token.
+            node.record_token_keys().await.map_err(RunError::Service)?;
             Identity::formed(&folder)?;
         }
         site.others.set(&server.services(Origin::Process));
@@ -167,8 +170,11 @@ impl Parts {
         metrics.register(host.logs().collector())?;
         let own_services = server.services(Origin::Process);
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
-        let mut work: JoinSet<()> = part.work.into_iter().collect();
-        work.spawn(crate::auth::follow_listed_tokens(node.clone()));
+        let mut work = JoinSet::new();
+        for task in part.work {
+            work.spawn_on(task, &site.pool);
+        }
+        work.spawn(node.clone().follow_token_keys());
         work.spawn(node.clone().follow_revocations());
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
@@ -214,14 +220,14 @@ impl Parts {
     pub(crate) async fn wait_for_end(&self, signals: &mut StopSignals) -> Result<(), RunError> {
         tokio::select! {
             biased;
-            () = signals.come() => Ok(()),
+            () = signals.recv() => Ok(()),
             why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
             reason = self.node.ended() => Err(RunError::Ended(reason)),
         }
     }
 
     /// Hands leadership on, finishes what is under way and stops every part.
-    pub(crate) async fn stop(self) {
+    pub(crate) async fn stop(mut self) {
         tracing::info!("stopping");
         self.ticket.abort();
         self.naming.abort();
@@ -240,7 +246,7 @@ impl Parts {
         if !self.doors.close(CLOSE_DOORS).await {
             tracing::warn!("some connections of doors were still open");
         }
-        drop(self.work);
+        self.work.shutdown().await;
         self.host.stop().await;
         self.server.registry().stop(DRAIN).await;
         drop((self.services, self.machine));
@@ -338,13 +344,25 @@ fn keep_address(
 }
 
 /// The node as its systems see it.
-fn site(settings: &Settings, identity: &Identity, mesh: &MeshNode, node: &ClusterNode) -> Site {
+fn site(
+    settings: &Settings,
+    identity: &Identity,
+    mesh: &MeshNode,
+    node: &ClusterNode,
+    pool: Handle,
+) -> Site {
     let (key, judge) = (identity.keypair.clone(), node.clone());
     Site {
         store: AnyStore::new(node.store()),
         guarded_store: crate::protected::guard(node.store()),
         blobs: Blobs::through(mesh, mesh.node_id()),
-        store_room: net_blobs::DatabaseRoom::default(),
+        room: match settings.tokens.policy() {
+            TokenPolicy::Ignored => Room::default(),
+            TokenPolicy::Optional | TokenPolicy::Required => {
+                Room::with_shares(settings.data_dir.clone())
+            }
+        },
+        pool,
         ports: Ports {
             host: settings.http.addr.ip(),
             has_tls: settings.http.tls.is_some(),
@@ -400,13 +418,13 @@ async fn open_doors(
 }
 
 /// What answers the requests of clients: services, and what stands before the store.
-type Answers = (Vec<Arc<dyn Service>>, Vec<Arc<dyn Interceptor>>);
+type RequestHandlers = (Vec<Arc<dyn Service>>, Vec<Arc<dyn Interceptor>>);
 
 /// Builds what answers requests and offers it on the mesh. `around` measures what belongs to neither.
 fn serve(
     settings: &Settings,
     (mesh, node): (&MeshNode, &ClusterNode),
-    (services, interceptors): Answers,
+    (services, interceptors): RequestHandlers,
     metrics: &prometheus::Registry,
     around: Vec<Box<dyn Collector>>,
 ) -> Result<(RequestServer, ClusterServices), RunError> {
@@ -458,7 +476,6 @@ async fn start_node(
         history: settings.history,
         backup,
         authorizer: settings.tokens.authorizer(),
-        listed_tokens: Arc::default(),
         has_run,
         machine_of: machines.names(),
         ..ClusterConfig::new(identity.member_id, addr, disk)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::cluster::{Faculty, GetHealth};
+use aspen_api::cluster::{GetHealth, HealthCheck};
 use aspen_client::{Client, ClientOptions, read_ticket_file};
 use aspen_cluster::disk::{FolderLock, FsDisk};
 use aspen_cluster::{ClusterConfig, recover};
@@ -81,7 +81,7 @@ async fn find_writable(folder: &Path) -> Option<String> {
     let client = Client::connect(&ticket, options).ok()?;
     for peer in ticket.peers() {
         let health = client.send_to(peer, GetHealth {}).await;
-        if health.is_ok_and(|health| health.is_initialized && health.can(Faculty::Writable)) {
+        if health.is_ok_and(|health| health.is_initialized && health.can(HealthCheck::Writable)) {
             return Some(
                 peer.addrs.first().map_or_else(|| peer.entity_id.to_string(), ToString::to_string),
             );

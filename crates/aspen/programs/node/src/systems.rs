@@ -3,6 +3,7 @@
 mod forge;
 #[cfg(test)]
 mod reserved_keys;
+mod tables;
 #[cfg(test)]
 mod visits;
 
@@ -42,6 +43,7 @@ systems! {
     aspen_etcd::part,
     aspen_vault::part,
     aspen_dns_server::part,
+    tables::part,
     #[cfg(test)]
     visits::part,
 }
@@ -64,7 +66,7 @@ mod tests {
         let flags = ["aspen-node", "--http-port=0", "--data-dir", data_dir, "--require-token-auth"];
         let flags = flags.into_iter().chain(["--output-root-token", token_file]);
         let settings = Settings::read(flags.map(Into::into).collect()).unwrap();
-        let node = Parts::start(settings).await.unwrap();
+        let node = Parts::start(settings, tokio::runtime::Handle::current()).await.unwrap();
         let address = std::fs::read_to_string(data.join(ADDRESS_FILE)).unwrap();
         let token = std::fs::read_to_string(token).unwrap();
         // Drills run the real program, which lacks this system. So this test runs its probe.

@@ -34,7 +34,7 @@ impl TicketFile {
         Self { shared: folder, ..self }
     }
 
-    /// Where the file is.
+    /// The file's path.
     pub(crate) fn path(&self) -> PathBuf {
         self.folder.join(NAME)
     }

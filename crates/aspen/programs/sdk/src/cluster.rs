@@ -110,9 +110,9 @@ fn find_ticket(given: Option<&str>) -> Result<ClusterTicket, Error> {
 }
 
 impl Cluster {
-    /// Connects to a cluster: to the one that the ticket or `ASPEN_TICKET` names, or else to the development
-    /// cluster or the installed node of this machine. If the cluster requires access tokens, pass one, or set
-    /// `ASPEN_TOKEN`. Both are texts, or files with them that only this user can read.
+    /// Connects to a cluster: to the cluster that the ticket or `ASPEN_TICKET` names, or else to the
+    /// development cluster or the installed node of this machine. If the cluster requires access tokens, pass
+    /// one, or set `ASPEN_TOKEN`. Both are texts, or files with them that only this user can read.
     pub async fn connect(ticket: Option<&str>, token: Option<&str>) -> Result<Self, Error> {
         let (given, ticket) = (ticket.map(str::to_owned), find_ticket(ticket)?);
         let token = setting(token, "ASPEN_TOKEN").map(|given| token_from(&given));

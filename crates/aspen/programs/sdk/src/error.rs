@@ -1,4 +1,4 @@
-//! Errors of the cluster as those of the SDKs.
+//! Converts the cluster's errors to SDK errors.
 
 use aspen_api::{ApiError, ErrorCode, KeyError};
 use aspen_blobs::BlobsError;

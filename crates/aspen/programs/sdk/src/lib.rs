@@ -1,7 +1,7 @@
 //! What the SDKs of all languages share: the keys, locks, leases, queues and jobs of a cluster.
 //!
 //! [`Cluster::connect`] finds the development cluster of this machine, or takes a ticket. Keys are text, values
-//! are bytes. Errors are those of `net-sdk`, with the cluster's own code. Bindings begin with [`Engine`].
+//! are bytes. Errors are `net-sdk` errors with the cluster's own code. Bindings begin with [`Engine`].
 //!
 //! Invariants: dropping a future cancels its work; a write that fails with
 //! [`ErrorKind::TimedOut`](net_sdk::ErrorKind::TimedOut) may have happened, any other failed write has not.

@@ -35,13 +35,13 @@ pub struct Queue {
 pub struct Message {
     /// Its number; later messages have larger ones.
     pub id: u64,
-    /// What was enqueued.
+    /// The enqueued bytes.
     pub data: Bytes,
     /// Proves which delivery the program means.
     pub receipt: String,
     /// How often it was delivered, this time included.
     pub attempts: u64,
-    /// Its group, if it has one: those of a group are delivered in order.
+    /// Its group, if it has one: the messages of a group are delivered in order.
     pub group: Option<String>,
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use net_sdk::{Argument, Error, ErrorKind, Value, record};
 
 use crate::Cluster;
-use crate::cluster::key;
+use crate::cluster::{invalid, key};
 
 /// A condition: key, what of it (`value`, `revision`, `version` or `exists`), relation (`==`, `!=`, `>` or `<`)
 /// and the right side.
@@ -35,10 +35,6 @@ pub struct Committed {
 
 record! {
     Committed { succeeded, results, revision }
-}
-
-fn invalid(message: String) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
 }
 
 fn compare(values: Vec<Value>) -> Result<Compare, Error> {
@@ -125,7 +121,7 @@ fn changes(step: &TransactionOperation, key: &Key) -> bool {
 }
 
 impl Cluster {
-    /// Does the steps of `then` if all conditions hold, and otherwise those of `otherwise`, as one change.
+    /// Does the steps of `then` if all conditions hold, and otherwise the steps of `otherwise`, as one change.
     pub async fn transact(
         &self,
         conditions: Vec<Condition>,

@@ -22,7 +22,7 @@ pub struct Change {
     pub kind: &'static str,
     /// The key. Bytes that are no text are shown as `\xNN`.
     pub key: String,
-    /// What was set. `None` if the key is gone, and for a large value that was replaced long ago.
+    /// The value that was set. `None` if the key is gone, and for a large value that was replaced long ago.
     pub value: Option<Bytes>,
     /// What the key held before, if the watch asks for it. `None` if it was absent, or is no longer kept.
     pub previous: Option<Bytes>,
@@ -67,8 +67,8 @@ impl Cluster {
 }
 
 impl Watch {
-    /// The value that was set. A large one that was replaced may be gone a day after it was stored, or an hour
-    /// if a node is short of disk space.
+    /// The value that was set. A large value that was replaced may be gone a day after it was stored, or an
+    /// hour if a node is short of disk space.
     async fn value(&self, item: Option<&Item>) -> Result<Option<Bytes>, Error> {
         let Some(item) = item else { return Ok(None) };
         match self.cluster.loaded(item.value.clone()).await {

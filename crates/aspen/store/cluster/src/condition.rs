@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_api::{ApiError, ErrorCode};
 
-use crate::room::KnownRooms;
+use crate::room::KnownDiskSpace;
 
 /// The request was not carried out, and another node or a later try may do better.
 pub(crate) fn unavailable(text: &str) -> ApiError {
@@ -30,7 +30,7 @@ pub(crate) struct Condition {
     is_different: AtomicBool,
     is_stopping: AtomicBool,
     /// What the data disks have room for.
-    pub(crate) rooms: KnownRooms,
+    pub(crate) rooms: KnownDiskSpace,
 }
 
 impl Condition {

@@ -32,8 +32,7 @@ pub const MAX_REQUEST_BYTES_PER_CLIENT: usize = MAX_REQUEST_BYTES / 2;
 
 const _: () = assert!(DEFAULT_MAX_CLIENTS < MAX_SESSIONS);
 const _: () = assert!(MAX_UNARY_BODY_BYTES < MAX_REQUEST_BYTES_PER_CLIENT);
-// All clients with all of their requests leave a member as many places as it may take, for those that it
-// forwards.
+// All clients with all of their requests leave a member as many places as it may take, for forwarded requests.
 const _: () = assert!(
     DEFAULT_MAX_CLIENTS * MAX_REQUESTS_PER_CLIENT + FREE_PLACES_PER_CALL * MAX_IN_FLIGHT_PER_CALLER
         < MAX_IN_FLIGHT_PER_SERVICE

@@ -21,7 +21,7 @@ use crate::runtime::random;
 
 /// Its name.
 pub(crate) const NAME: &str = "member";
-/// One that is not whole yet.
+/// A member file that is still being written.
 const UNFINISHED: &str = "member.new";
 const MAGIC: [u8; 8] = *b"ASPENMBR";
 const VERSION: u32 = 2;
@@ -127,7 +127,7 @@ impl MemberFile {
     }
 
     /// What the record says.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&MemberRecord) -> T) -> T {
+    pub(crate) fn inspect<T>(&self, look: impl FnOnce(&MemberRecord) -> T) -> T {
         look(&lock(&self.record))
     }
 

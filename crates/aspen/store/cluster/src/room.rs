@@ -18,7 +18,7 @@ use crate::limits::SPENT_DISK_COMMAND_BYTES;
 
 /// What a disk has room for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Room {
+pub(crate) enum DiskSpace {
     /// Everything.
     #[default]
     Ample,
@@ -30,7 +30,7 @@ pub(crate) enum Room {
     Full,
 }
 
-/// What is left of a disk's reserve.
+/// The remainder of a disk's reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
     /// All of it.
@@ -41,7 +41,7 @@ pub(crate) enum Kept {
     Last,
 }
 
-impl Room {
+impl DiskSpace {
     /// The room on a disk that had `self`.
     pub(crate) fn next(self, usage: DiskUsage, kept: Kept, is_log_waiting: bool) -> Self {
         let needed = if self == Self::Ample { 1 } else { 2 } * usage.low_bytes();
@@ -56,11 +56,11 @@ impl Room {
     }
 }
 
-/// The room of the own disk and of those that a majority needs.
+/// The space on this node's disk, and on the disks that a majority needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rooms {
+pub(crate) struct QuorumSpace {
     /// On this node.
-    pub(crate) own: Room,
+    pub(crate) own: DiskSpace,
     /// Whether so many other voters lack room that no majority has any.
     pub(crate) is_majority_full: bool,
 }
@@ -74,7 +74,7 @@ const WAY_OUT: &str = "what frees space still works: \"aspen-cli kv delete PREFI
                        \"aspen-cli lease revoke ID\", \"aspen-cli kv compact REVISION\"; so does \
                        removing other files. Writes are accepted again as soon as there is room";
 
-impl Rooms {
+impl QuorumSpace {
     /// Whether commands that add data are refused.
     pub(crate) fn is_low(&self) -> bool {
         *self != Self::default()
@@ -83,9 +83,9 @@ impl Rooms {
     /// `DISK_FULL` for a command that there is no room for.
     pub(crate) fn ensure_for(&self, command: &Command) -> Result<(), ApiError> {
         let fits = match self.own {
-            Room::Ample | Room::Scarce => true,
-            Room::Spent => command.size_hint() <= SPENT_DISK_COMMAND_BYTES,
-            Room::Full => false,
+            DiskSpace::Ample | DiskSpace::Scarce => true,
+            DiskSpace::Spent => command.size_hint() <= SPENT_DISK_COMMAND_BYTES,
+            DiskSpace::Full => false,
         };
         ensure(fits, || {
             full(
@@ -93,15 +93,18 @@ impl Rooms {
                  from it or make it larger. Writes are accepted again as soon as there is room",
             )
         })?;
-        if self.is_low() && adds_data(command) { self.ensure_ample() } else { Ok(()) }
+        if self.is_low() && adds_data(command) { self.ensure_ample(true) } else { Ok(()) }
     }
 
-    /// `DISK_FULL` while writes that add data are refused.
-    pub(crate) fn ensure_ample(&self) -> Result<(), ApiError> {
+    /// `DISK_FULL` while writes that add data are refused. Doors of a follower ask this too.
+    pub(crate) fn ensure_ample(&self, leads: bool) -> Result<(), ApiError> {
         ensure(!self.is_low(), || {
             let whose = match self.own {
-                Room::Ample => "the data disks of too many voters are",
-                Room::Scarce | Room::Spent | Room::Full => "the data disk of the leader is",
+                DiskSpace::Ample => "the data disks of too many voters are",
+                _ if !leads => "other members may have room, but the data disk of this member is",
+                DiskSpace::Scarce | DiskSpace::Spent | DiskSpace::Full => {
+                    "the data disk of the leader is"
+                }
             };
             full(&format!("{whose} almost full, so writes that add data are refused; {WAY_OUT}"))
         })
@@ -110,9 +113,9 @@ impl Rooms {
     /// Whether a follower takes entries of so many bytes.
     pub(crate) fn fits_append(&self, bytes: usize) -> bool {
         match self.own {
-            Room::Ample | Room::Scarce => true,
-            Room::Spent => bytes <= SPENT_DISK_COMMAND_BYTES,
-            Room::Full => bytes == 0,
+            DiskSpace::Ample | DiskSpace::Scarce => true,
+            DiskSpace::Spent => bytes <= SPENT_DISK_COMMAND_BYTES,
+            DiskSpace::Full => bytes == 0,
         }
     }
 }
@@ -148,14 +151,14 @@ fn adds_data(command: &Command) -> bool {
 
 /// The rooms as a node knows them.
 #[derive(Default)]
-pub(crate) struct KnownRooms(Mutex<Rooms>);
+pub(crate) struct KnownDiskSpace(Mutex<QuorumSpace>);
 
-impl KnownRooms {
-    pub(crate) fn get(&self) -> Rooms {
+impl KnownDiskSpace {
+    pub(crate) fn get(&self) -> QuorumSpace {
         *lock(&self.0)
     }
 
-    pub(crate) fn set(&self, rooms: Rooms) {
+    pub(crate) fn set(&self, rooms: QuorumSpace) {
         *lock(&self.0) = rooms;
     }
 }
@@ -173,8 +176,8 @@ mod tests {
 
     #[test]
     fn a_disk_has_room_again_only_when_it_has_clearly_more_and_its_reserve_is_whole() {
+        use DiskSpace::{Ample, Full, Scarce, Spent};
         use Kept::{Last, Part, Whole};
-        use Room::{Ample, Full, Scarce, Spent};
         for (before, available_bytes, kept, after) in [
             (Ample, 5_000, Whole, Ample),
             (Ample, 4_999, Whole, Scarce),
@@ -227,11 +230,11 @@ mod tests {
                 request: LeaseGrant { lease_id: Some(lease_id), ttl_seconds: 1 },
             },
         ];
-        let ample = Rooms::default();
-        let scarce = Rooms { own: Room::Scarce, ..ample };
-        let others = Rooms { is_majority_full: true, ..ample };
-        let spent = Rooms { own: Room::Spent, ..ample };
-        let gone = Rooms { own: Room::Full, ..ample };
+        let ample = QuorumSpace::default();
+        let scarce = QuorumSpace { own: DiskSpace::Scarce, ..ample };
+        let others = QuorumSpace { is_majority_full: true, ..ample };
+        let spent = QuorumSpace { own: DiskSpace::Spent, ..ample };
+        let gone = QuorumSpace { own: DiskSpace::Full, ..ample };
         for command in &helps {
             for rooms in [ample, scarce, others, spent] {
                 assert_eq!(rooms.ensure_for(command), Ok(()), "{rooms:?}");

@@ -1,5 +1,6 @@
 //! The tables in which the cluster keeps notes about its members.
 
+use aspen_api::{MemberId, record};
 use aspen_table::{AnyTable, Table};
 use bytes::Bytes;
 
@@ -10,6 +11,19 @@ pub(crate) const EXPUNGED: Table<String, Bytes> =
 pub(crate) const LEFT: Table<String, Bytes> = Table::raw("former_members", "_sys:left/{}");
 /// How the state of a member differs, by its identity.
 pub(crate) const DIFFERS: Table<String, Bytes> = Table::raw("differing_members", "_sys:differs/{}");
+/// The keys that sign tokens: the identities of all nodes that are or were members.
+pub(crate) const TOKEN_KEYS: Table<String, KeyOwner> =
+    Table::new("token_keys", "_sys:token-key/{}");
 
-/// The tables of the cluster itself. A node lists them with those of its systems.
-pub const TABLES: &[&dyn AnyTable] = &[&EXPUNGED, &LEFT, &DIFFERS];
+record! {
+    /// Whose key it is, for people.
+    pub struct KeyOwner {
+        /// The node's number.
+        pub node_id: MemberId,
+        /// When the key was added, Unix milliseconds.
+        pub added_ms: u64,
+    }
+}
+
+/// The tables of the cluster itself. A node lists them with the tables of its systems.
+pub const TABLES: &[&dyn AnyTable] = &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS];

@@ -132,7 +132,7 @@ impl TryRng for ClusterRng {
     }
 }
 
-/// A random number, from the same source as those of consensus.
+/// A random number, from the same source that consensus uses.
 pub(crate) fn random() -> u64 {
     let Ok(number) = ClusterRng.try_next_u64();
     number

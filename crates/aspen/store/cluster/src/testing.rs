@@ -38,9 +38,9 @@ pub(crate) fn voters(ids: &[u64]) -> Membership {
 }
 
 /// A transport that reaches no peer.
-pub(crate) struct Nowhere;
+pub(crate) struct NullTransport;
 
-impl Transport for Nowhere {
+impl Transport for NullTransport {
     fn call(
         &self,
         _: &PeerAddr,

@@ -60,7 +60,7 @@ pub struct Applier<'t, T> {
     pub(crate) row_scratch: Vec<u8>,
     /// What the entry has changed so far, as its row of changes will have it.
     pub(crate) changes: Vec<u8>,
-    /// Bytes of these changes that do not count as those of the entry's transaction.
+    /// Bytes of these changes that do not count towards the entry's transaction.
     pub(crate) removed_bytes: usize,
     /// Keys of ended leases that the entry may still delete beside its budget. `None` below the feature level
     /// that ends leases at once.
@@ -181,7 +181,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         }
     }
 
-    /// Raises the feature level. One that is reached already stays.
+    /// Raises the feature level. A level that is already reached stays.
     fn step_to(&mut self, level: Level) -> Reply {
         self.header.level = self.header.level.max(level);
         Reply::Step { result: StepResult { level: self.header.level } }

@@ -48,7 +48,7 @@ impl<T: WriteTables> Applier<'_, T> {
                 self.range_holds(compare, (range, target), &mut visited)?
             } else {
                 let order =
-                    self.look_at(&compare.key, |found| order(found.as_ref(), &compare.target))?;
+                    self.with_value(&compare.key, |found| order(found.as_ref(), &compare.target))?;
                 Ok(is_related(order, compare.relation))
             };
             if holds != Ok(true) {
@@ -93,7 +93,7 @@ impl<T: WriteTables> Applier<'_, T> {
     }
 
     /// Looks at the value of `key` where it stands.
-    pub(crate) fn look_at<R>(
+    pub(crate) fn with_value<R>(
         &self,
         key: &Key,
         look: impl FnOnce(Option<Visible<'_>>) -> R,

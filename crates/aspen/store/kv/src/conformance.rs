@@ -98,7 +98,7 @@ pub fn check_store<T: WriteTables>(empty: &mut T, seed: u64, entries: u64) -> us
     rows.len()
 }
 
-/// The rows of a snapshot are those that it was made from.
+/// A snapshot has exactly the rows that it was made from.
 #[cfg(test)]
 fn check_restore(seed: u64, entries: u64) {
     let mut memory = MemoryTables::new();
@@ -297,7 +297,7 @@ impl Random {
         }
     }
 
-    /// Sets a key that is absent, or deletes one that has the expected value; else reads it.
+    /// Sets a key that is absent, or deletes a key that has the expected value; else reads it.
     fn swap(&mut self, expected: Option<Bytes>) -> Command {
         let key = self.key();
         let operation = match expected {

@@ -3,12 +3,11 @@
 //! Each client has 128 slots; the answer to its request `n` stands in slot `n mod 128`. A request
 //! whose slot holds a later number is too old to be judged and is refused.
 //!
-//! Whole clients are forgotten when they were silent for long, as log time has it, and when there are
-//! too many. The store keeps the newest revision whose answer was forgotten, and every request id says
-//! after which revision it was given. An id without an answer that is older than what was forgotten
-//! is refused: it cannot be told from one that was carried out. So no request is ever carried out
-//! twice, however many clients come, however far log time jumps and however late a copy arrives;
-//! what a client loses is the answer.
+//! Whole clients are forgotten when they were silent for long, as log time has it, and when there are too many.
+//! The store keeps the newest revision whose answer was forgotten, and every request id says after which
+//! revision it was given. An id without an answer that is older than the forgotten ids is refused: it cannot be
+//! told from an id that was carried out. So no request is ever carried out twice, however many clients come,
+//! however far log time jumps and however late a copy arrives; what a client loses is the answer.
 //!
 //! Refusals and failed comparisons are recorded as well: a copy of the request may still be on its
 //! way, and must not be carried out once its sender was told that it failed.
@@ -93,9 +92,9 @@ fn is_recent(last_ms: u64, now_ms: u64) -> bool {
 }
 
 impl<T: ReadTables> View<'_, T> {
-    /// What applying a request with this name would answer without doing anything, as far as this
-    /// view knows: the recorded answer, or a refusal of a name that is too old. What is answered here
-    /// needs no entry in the log.
+    /// What applying a request with this name would answer without doing anything, as far as this view knows:
+    /// the recorded answer, or a refusal of a name that is too old. A request that is answered here needs no
+    /// entry in the log.
     pub fn recorded(&self, id: RequestId) -> Result<Option<Reply>, Fault<T>> {
         recorded(self.tables, &self.header, id)
     }

@@ -67,7 +67,7 @@ async fn unless<F: Future + Unpin>(
 
 /// Wakes the waiters of the keys that the entries after a revision have changed. `header` is that of the last
 /// entry. Call it before readers can see these entries.
-pub fn tell_watchers<T: ReadTables>(
+pub fn wake_watchers<T: ReadTables>(
     (tables, header): (&T, &Header),
     after: Revision,
     watchers: &Watchers,

@@ -12,7 +12,7 @@ use aspen_api::{ApiError, ErrorCode, KeySet, RequestId};
 
 use crate::{Command, Mutation, Query, ReplicatedState, Reply, Watchers};
 
-/// The replicated state, with interceptors before it. The first one that answers does.
+/// The replicated state, with interceptors before it. The first interceptor that answers wins.
 #[derive(Clone)]
 pub struct Intercepted<R> {
     state: R,

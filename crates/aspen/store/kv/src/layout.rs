@@ -229,7 +229,7 @@ pub(crate) fn history_key(key: &[u8], ended: Revision, out: &mut Vec<u8>) {
     out.extend_from_slice(&ended.0.to_be_bytes());
 }
 
-/// Above all history rows of `key`, below those of the next key.
+/// Above all history rows of `key`, below the rows of the next key.
 pub(crate) fn history_end(key: &[u8], out: &mut Vec<u8>) {
     out.clear();
     escape(key, out);

@@ -52,7 +52,7 @@ impl<T: WriteTables> Applier<'_, T> {
         Ok(Reply::LeaseGrant { result })
     }
 
-    /// The id that this entry generates, or the next one that no client chose.
+    /// The id that this entry generates, or the next id that no client chose.
     fn free_lease_id(&self) -> Result<LeaseId, Fault<T>> {
         let mut revision = self.revision;
         loop {

@@ -11,7 +11,7 @@ use aspen_api::{ApiError, ErrorCode, KeySet, RequestId, Revision};
 
 use crate::{
     Applier, Command, Header, MemoryTables, Proposal, Query, ReplicatedState, Reply, View,
-    Watchers, load_header, tell_watchers,
+    Watchers, load_header, wake_watchers,
 };
 use futures_channel::oneshot;
 use net_types::lock;
@@ -77,7 +77,7 @@ impl ReplicatedState for Arc<MemoryStore> {
         let mut applier = Applier::open(tables).map_err(|_| broken())?;
         let reply = applier.apply(Revision(*revision), &proposal).map_err(|_| broken())?;
         let header = applier.finish().map_err(|_| broken())?;
-        tell_watchers((&*tables, &header), Revision(*revision - 1), &self.watchers)
+        wake_watchers((&*tables, &header), Revision(*revision - 1), &self.watchers)
             .map_err(|_| broken())?;
         match reply {
             Reply::Refused { error } => Err(error),

@@ -10,8 +10,8 @@
 //! their tokens, since tokens are replaced. Leases from before
 //! [`Level::LEASE_OWNERS`](aspen_api::Level::LEASE_OWNERS) have no owner.
 //!
-//! Invariants: the keys are those that the lease has when the entry is applied; judging costs at most one
-//! look for each range of the set and two more, however many keys there are.
+//! Invariants: it judges the keys that the lease has when the entry is applied; judging costs at most one
+//! lookup for each range of the set and two more, however many keys there are.
 
 use std::collections::BTreeSet;
 

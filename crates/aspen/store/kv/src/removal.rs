@@ -76,7 +76,7 @@ impl<T: WriteTables> Applier<'_, T> {
             }
             return Ok(has_room);
         };
-        // One that might not fit into what others have left has the next entry for itself.
+        // A lease that might not fit into the remaining budget has the next entry for itself.
         if left < ENDED_PER_ENTRY && lease.key_count.saturating_mul(4) >= left as u64 {
             return Ok(false);
         }

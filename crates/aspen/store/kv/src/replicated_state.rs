@@ -16,7 +16,7 @@ use aspen_api::lease::{
     LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
 use aspen_api::{
-    Action, Answer, ApiError, ErrorCode, KeySet, KeyValueStore, Kind, LeaseId, RequestId,
+    Action, ApiError, ErrorCode, KeySet, KeyValueStore, Kind, LeaseId, RequestId, StoreFuture,
 };
 
 use crate::applier::no_lease;
@@ -33,10 +33,10 @@ pub trait ReplicatedState: Clone + Send + Sync + 'static {
         command: Command,
         id: Option<RequestId>,
         reach: Option<KeySet>,
-    ) -> impl Answer<Reply>;
+    ) -> impl StoreFuture<Reply>;
 
     /// Answers a read from a state that is at least as fresh as this says.
-    fn query<Q: Query>(&self, consistency: Consistency, query: Q) -> impl Answer<Q::Reply>;
+    fn query<Q: Query>(&self, consistency: Consistency, query: Q) -> impl StoreFuture<Q::Reply>;
 
     /// Tasks that wait for changes; woken once a change shows in a stale read of this replica.
     fn watchers(&self) -> &Arc<Watchers>;
@@ -55,7 +55,7 @@ pub trait ReplicatedState: Clone + Send + Sync + 'static {
         id: Option<RequestId>,
         reach: Option<KeySet>,
         request: M,
-    ) -> impl Answer<M::Reply> {
+    ) -> impl StoreFuture<M::Reply> {
         async move {
             let reply = self.propose(request.into_command(), id, reach).await?;
             M::reply(reply).ok_or_else(other_reply)
@@ -67,7 +67,7 @@ pub trait ReplicatedState: Clone + Send + Sync + 'static {
         &self,
         reach: Option<KeySet>,
         keepalive: LeaseKeepalive,
-    ) -> impl Answer<LeaseKeepaliveResult> {
+    ) -> impl StoreFuture<LeaseKeepaliveResult> {
         async move {
             let LeaseKeepalive { lease_id } = keepalive;
             let command = Command::KeepAlive { leases: vec![lease_id] };
@@ -77,7 +77,7 @@ pub trait ReplicatedState: Clone + Send + Sync + 'static {
     }
 
     /// Answers a read as fresh as it asks to be.
-    fn read<Q: Query>(&self, query: Q) -> impl Answer<Q::Reply> {
+    fn read<Q: Query>(&self, query: Q) -> impl StoreFuture<Q::Reply> {
         async move {
             let consistency = match query.kind() {
                 Kind::Read(consistency) => consistency,

@@ -22,7 +22,7 @@ pub fn quick_cost<T: ReadTables>(
     proposal: &Proposal,
 ) -> Option<usize> {
     if header.next_deadline_ms <= proposal.log_time_ms {
-        // What has ended is removed beside the entry.
+        // Expired keys are removed beside the entry.
         return None;
     }
     let now_ms = header.log_time_ms.max(proposal.log_time_ms);

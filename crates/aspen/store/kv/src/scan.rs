@@ -31,10 +31,10 @@ const PASSED_VERSIONS: usize = 8;
 
 /// What a page shows of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shows {
+enum Projection {
     Items,
     Keys,
-    /// How many there are.
+    /// Only the number of keys.
     Count,
     /// How many there are, and their hash.
     Hash,
@@ -47,7 +47,7 @@ struct Page {
     found: usize,
     /// The sum of their hashes.
     hash: u64,
-    shows: Shows,
+    shows: Projection,
     limit: usize,
     bytes: usize,
     /// Bytes of keys and values after which it ends; the last entry may exceed them.
@@ -57,7 +57,7 @@ struct Page {
 }
 
 impl Page {
-    fn new(shows: Shows, limit: usize) -> Self {
+    fn new(shows: Projection, limit: usize) -> Self {
         Self {
             entries: Vec::new(),
             found: 0,
@@ -100,10 +100,10 @@ impl Page {
         // Also of a value that is not shown: the files are read with it.
         self.bytes += key.len() + value.len();
         let value = match self.shows {
-            Shows::Items => value,
-            Shows::Keys => &[],
-            Shows::Count => return Ok(()),
-            Shows::Hash => {
+            Projection::Items => value,
+            Projection::Keys => &[],
+            Projection::Count => return Ok(()),
+            Projection::Hash => {
                 let mut row = Vec::new();
                 meta.encode_row(&[], &mut row);
                 let seed = xxh3_64_with_seed(&row, xxh3_64_with_seed(&key, 0));
@@ -151,7 +151,7 @@ impl<T: ReadTables> View<'_, T> {
     /// One page of a scan.
     pub fn scan(&self, request: &ScanKeys) -> Result<ScanResult, ReadError<T::Error>> {
         let limit = request.limit.unwrap_or(DEFAULT_SCAN_LIMIT).clamp(1, MAX_SCAN_LIMIT);
-        let shows = if request.is_keys_only { Shows::Keys } else { Shows::Items };
+        let shows = if request.is_keys_only { Projection::Keys } else { Projection::Items };
         let mut page = Page::new(shows, limit as usize);
         let scope = TokenScope { range: &request.range, order: request.order };
         let token = request.continuation_token.as_ref();
@@ -162,7 +162,7 @@ impl<T: ReadTables> View<'_, T> {
 
     /// One page of a count.
     pub fn count(&self, request: &CountKeys) -> Result<CountResult, ReadError<T::Error>> {
-        let mut page = Page::new(Shows::Count, MAX_SCAN_LIMIT as usize);
+        let mut page = Page::new(Projection::Count, MAX_SCAN_LIMIT as usize);
         let scope = TokenScope { range: &request.range, order: Order::Ascending };
         let token = request.continuation_token.as_ref();
         let (revision, continuation_token) =
@@ -172,7 +172,7 @@ impl<T: ReadTables> View<'_, T> {
 
     /// One page of a hash.
     pub fn hash(&self, request: &HashKeys) -> Result<HashResult, ReadError<T::Error>> {
-        let mut page = Page::new(Shows::Hash, MAX_SCAN_LIMIT as usize);
+        let mut page = Page::new(Projection::Hash, MAX_SCAN_LIMIT as usize);
         let revision = self.readable(request.revision)?;
         let span = Span::of(&request.range, Order::Ascending, request.after.as_ref());
         let last_key = self.fill_span(&mut page, &span, revision)?;
@@ -187,7 +187,7 @@ impl<T: ReadTables> View<'_, T> {
         (limit, max_bytes): (usize, usize),
         is_keys_only: bool,
     ) -> Result<(Vec<KeyValue>, bool), Fault<T>> {
-        let shows = if is_keys_only { Shows::Keys } else { Shows::Items };
+        let shows = if is_keys_only { Projection::Keys } else { Projection::Items };
         let mut page = Page { max_bytes, ..Page::new(shows, limit) };
         let is_complete = self.scan_newest(&Span::of(range, order, None), &mut page)?;
         Ok((page.entries, !is_complete))
@@ -242,7 +242,7 @@ impl<T: ReadTables> View<'_, T> {
         for row in self.live_rows(span)? {
             let (key, row) = row?;
             let (meta, value) = ItemMeta::split(row.as_ref(), TableId::Live)?;
-            // What has ended and waits for its removal is no reason for another page.
+            // Expired keys that wait for removal are no reason for another page.
             let is_shown = self.is_visible(&meta, self.header.applied_revision)?;
             if page.is_long() || (is_shown && page.is_full()) {
                 return Ok(false);

@@ -42,7 +42,7 @@ pub enum RestoreError<E> {
     /// The chunk is of a version that this build does not read.
     #[error("unknown snapshot version {0}")]
     UnknownVersion(u8),
-    /// The chunk is not the one that follows.
+    /// The chunk is out of order.
     #[error("snapshot chunk {found} follows {expected} chunks")]
     OutOfOrder {
         /// Chunks restored so far, which is the sequence expected.
@@ -50,7 +50,7 @@ pub enum RestoreError<E> {
         /// The sequence found.
         found: u32,
     },
-    /// The stream is intact but not one that a snapshot produces.
+    /// The stream is intact but no snapshot produces it.
     #[error("malformed snapshot: {0}")]
     Malformed(&'static str),
 }

@@ -79,7 +79,7 @@ pub trait ReadTables {
 
 /// Writing. Later calls see earlier writes, and copies do not.
 pub trait WriteTables: ReadTables + Clone {
-    /// Sets the value at `key`, replacing the one that was there.
+    /// Sets the value at `key`, replacing the previous value.
     fn insert(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), Self::Error>;
 
     /// Sets the value at a place to that at another, if there is one; backends may share its bytes.

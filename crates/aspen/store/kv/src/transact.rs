@@ -36,7 +36,7 @@ struct Used {
 }
 
 /// The state before the first write of a transaction that may still be refused.
-struct Before<T> {
+struct Savepoint<T> {
     tables: T,
     header: Header,
     changes: usize,
@@ -62,7 +62,7 @@ impl<T: WriteTables> Applier<'_, T> {
         if let Some(error) = self.refuse_leases(branch, reach)? {
             return Ok(Reply::Refused { error });
         }
-        let before = is_refused_late(branch).then(|| Before {
+        let before = is_refused_late(branch).then(|| Savepoint {
             tables: self.tables.clone(),
             header: self.header.clone(),
             changes: self.changes.len(),
@@ -194,7 +194,7 @@ impl<T: WriteTables> Applier<'_, T> {
             let deadline = found.as_ref().map_or(Deadline::NONE, |found| found.meta.deadline());
             (number_of(found.as_ref()), deadline)
         };
-        let (before, deadline) = self.look_at(key, look)?;
+        let (before, deadline) = self.with_value(key, look)?;
         let bounds = bounds(range);
         let Some(before) = before.filter(|number| bounds.contains(number)) else {
             let text = format!("the key {key:?} holds no number of this range");

@@ -123,7 +123,7 @@ impl<T: WriteTables> Applier<'_, T> {
         Ok(())
     }
 
-    /// Deletes a key; whether it was visible. One that only waits for its removal is left to it.
+    /// Deletes a key; whether it was visible. A key that only waits for its removal is left to it.
     pub(crate) fn delete(&mut self, key: &[u8]) -> Result<bool, Fault<T>> {
         match self.find(key)? {
             Some(found) if found.ended.is_none() => {
@@ -161,7 +161,7 @@ impl<T: WriteTables> Applier<'_, T> {
         Ok(())
     }
 
-    /// Adds a change to those of the entry.
+    /// Adds a change to the entry's changes.
     fn note(&mut self, kind: ChangeKind, ended: Revision, history_bytes: u64, key: &[u8]) {
         ChangeRow { kind, ended, history_bytes, key }.put(self.revision, &mut self.changes);
     }

@@ -22,18 +22,18 @@ use net_types::lock;
 use crate::limits::{MAX_RANGE_WATCHES, MAX_WATCHERS};
 
 /// The waiters of one range, by number.
-type Waiting = BTreeMap<u64, oneshot::Sender<Woken>>;
+type Waiting = BTreeMap<u64, oneshot::Sender<Wakeup>>;
 
 /// What a waiter knows at the end of its wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Woken {
+pub struct Wakeup {
     /// No key of its range has changed from the start of the wait up to this revision.
     pub unchanged_up_to: Revision,
     /// Whether a compaction ended the wait.
     pub is_compacted: bool,
 }
 
-fn send(waiting: impl IntoIterator<Item = Waiting>, woken: Woken) {
+fn send(waiting: impl IntoIterator<Item = Waiting>, woken: Wakeup) {
     for sender in waiting.into_iter().flat_map(BTreeMap::into_values) {
         // The waiter may have been dropped meanwhile.
         let _ = sender.send(woken);
@@ -65,11 +65,11 @@ pub struct Waiter {
     watchers: Arc<Watchers>,
     extent: Extent,
     number: u64,
-    changed: oneshot::Receiver<Woken>,
+    changed: oneshot::Receiver<Wakeup>,
 }
 
 impl Ranges {
-    fn add(&mut self, extent: Extent) -> (u64, oneshot::Receiver<Woken>) {
+    fn add(&mut self, extent: Extent) -> (u64, oneshot::Receiver<Wakeup>) {
         if !self.waiting.contains_key(&extent) {
             match &extent {
                 Extent::Key(_) => {}
@@ -174,7 +174,7 @@ impl Watchers {
         drop(ranges);
         send(
             woken,
-            Woken { unchanged_up_to: Revision(revision.0.saturating_sub(1)), is_compacted: false },
+            Wakeup { unchanged_up_to: Revision(revision.0.saturating_sub(1)), is_compacted: false },
         );
     }
 
@@ -186,7 +186,7 @@ impl Watchers {
         if core::mem::replace(&mut ranges.oldest, oldest) != oldest {
             let woken = ranges.take_all();
             drop(ranges);
-            send(woken.into_values(), Woken { unchanged_up_to: newest, is_compacted: true });
+            send(woken.into_values(), Wakeup { unchanged_up_to: newest, is_compacted: true });
         }
     }
 
@@ -197,7 +197,7 @@ impl Watchers {
         let unchanged_up_to = core::mem::take(&mut ranges.checked);
         let woken = ranges.take_all();
         drop(ranges);
-        send(woken.into_values(), Woken { unchanged_up_to, is_compacted: false });
+        send(woken.into_values(), Wakeup { unchanged_up_to, is_compacted: false });
     }
 
     /// Wakes all, and lets none wait from now on.
@@ -224,11 +224,11 @@ impl Watchers {
 
 impl Waiter {
     /// Ends the wait early.
-    pub fn stop(mut self) -> Woken {
+    pub fn stop(mut self) -> Wakeup {
         let ranges = lock(&self.watchers.0);
         let waiting = ranges.waiting.get(&self.extent);
         if waiting.is_some_and(|waiting| waiting.contains_key(&self.number)) {
-            return Woken { unchanged_up_to: ranges.checked, is_compacted: false };
+            return Wakeup { unchanged_up_to: ranges.checked, is_compacted: false };
         }
         drop(ranges);
         self.changed.try_recv().ok().flatten().unwrap_or_default()
@@ -236,9 +236,9 @@ impl Waiter {
 }
 
 impl Future for Waiter {
-    type Output = Woken;
+    type Output = Wakeup;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Woken> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Wakeup> {
         Pin::new(&mut self.changed).poll(cx).map(Result::unwrap_or_default)
     }
 }

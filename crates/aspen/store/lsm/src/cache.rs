@@ -8,19 +8,19 @@ use quick_cache::sync::Cache;
 use crate::block::Block;
 
 /// File and offset of a block.
-type Place = (u64, u64);
+type BlockKey = (u64, u64);
 
 #[derive(Clone)]
 struct Weight;
 
-impl Weighter<Place, Arc<Block>> for Weight {
-    fn weight(&self, _: &Place, block: &Arc<Block>) -> u64 {
+impl Weighter<BlockKey, Arc<Block>> for Weight {
+    fn weight(&self, _: &BlockKey, block: &Arc<Block>) -> u64 {
         block.memory_bytes() as u64
     }
 }
 
 /// Blocks that were read lately, up to a number of bytes.
-pub(crate) struct BlockCache(Cache<Place, Arc<Block>, Weight>);
+pub(crate) struct BlockCache(Cache<BlockKey, Arc<Block>, Weight>);
 
 impl BlockCache {
     pub(crate) fn new(bytes: usize) -> Self {

@@ -7,7 +7,7 @@ use thiserror::Error;
 /// Why the tree cannot be read or written.
 #[derive(Debug, Error)]
 pub enum TreeError {
-    /// The medium failed. What was not written stays as it was before.
+    /// The medium failed. Data that was not written stays unchanged.
     #[error("{file}: {error}")]
     Io {
         /// The file.
@@ -22,7 +22,7 @@ pub enum TreeError {
         file: String,
         /// The first byte that does not fit.
         offset: u64,
-        /// What is wrong.
+        /// The kind of damage.
         what: &'static str,
     },
     /// The folder was written by another version of this format.

@@ -32,7 +32,7 @@ pub(crate) fn build(hashes: &[u64]) -> Vec<u8> {
     filter
 }
 
-/// Whether the key with this hash may be among those of the filter.
+/// Whether the key with this hash may be in the filter.
 pub(crate) fn may_hold(filter: &[u8], hash: u64) -> bool {
     let bits = filter.len() as u64 * 8;
     bits == 0 || probes(hash, bits).all(|(byte, bit)| filter[byte] & bit != 0)

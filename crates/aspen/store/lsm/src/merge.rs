@@ -13,7 +13,7 @@ pub struct Rows {
     scope: Scope,
 }
 
-/// What is read.
+/// The range to read.
 struct Scope {
     from: Box<[u8]>,
     to: Option<Box<[u8]>>,
@@ -123,7 +123,7 @@ impl Source {
             };
             self.enter(scope)?;
         }
-        self.look(scope);
+        self.load_current(scope);
         Ok(row)
     }
 
@@ -135,12 +135,12 @@ impl Source {
                 Order::Descending => file.seek_back(scope.to.as_deref())?,
             };
         }
-        self.look(scope);
+        self.load_current(scope);
         Ok(())
     }
 
     /// Shows the row at hand, if it is within the range.
-    fn look(&mut self, scope: &Scope) {
+    fn load_current(&mut self, scope: &Scope) {
         let row = self.position.as_ref().map(Position::row);
         self.head = row.filter(|row| {
             *row.key() >= *scope.from && scope.to.as_deref().is_none_or(|to| row.key() < to)

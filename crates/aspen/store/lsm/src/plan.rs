@@ -1,8 +1,8 @@
 //! Which files to merge next: leveled compaction, as in LevelDB.
 //!
-//! What is added stands at level 0, where runs overlap. A few of them are merged into level 1. Each level
-//! below holds ten times as much as the one above; the fullest gives a file to the next. So a row is rewritten
-//! about ten times a level, and a read looks at one file of each.
+//! New runs are at level 0, where runs overlap. A few of them are merged into level 1. Each level below holds
+//! ten times as much as the one above; the fullest gives a file to the next. So a row is rewritten about ten
+//! times a level, and a read looks at one file of each.
 //!
 //! A merge into level 1 writes again what it overlaps, which is mostly all of it. So runs of level 0 are only
 //! joined among themselves while they are small beside that, and each of them only with newer ones that have a
@@ -24,7 +24,7 @@ const WORTHWHILE_SHARE: u64 = 4;
 
 /// A merge.
 pub(crate) struct Plan {
-    /// What is merged, newest first.
+    /// The runs to merge, newest first.
     pub(crate) inputs: Vec<Run>,
     /// Where the result stands.
     pub(crate) level: u32,
@@ -51,7 +51,7 @@ fn joined(newest: &[Run]) -> &[Run] {
     &newest[..newest.iter().take_while(is_joined).count()]
 }
 
-/// What is done with the runs of level 0, if that is worth it.
+/// Plans a merge of the runs of level 0, if it is worth it.
 fn plan_newest(view: &View, newest: &[Run]) -> Option<Plan> {
     let merge_of = |runs: &[Run]| {
         let bytes: u64 = runs.iter().map(Run::bytes).sum();

@@ -1,4 +1,4 @@
-//! What is done on a disk without the room that a merge takes.
+//! Frees space on a disk that is too full for a merge.
 //!
 //! A merge needs as much space as its inputs have. The newest runs are small, and can be joined among
 //! themselves, so that reads look at few. A single file can be written again without the rows that newer

@@ -72,7 +72,7 @@ pub(crate) struct SstWriter {
     index: BlockWriter,
     last_key: Vec<u8>,
     hashes: Vec<u64>,
-    /// What is not written yet.
+    /// Bytes that are not written yet.
     buffer: Vec<u8>,
     cache: Arc<BlockCache>,
     /// Whether the block being filled has a row that is likely to be read soon.

@@ -174,9 +174,9 @@ impl Tree {
         })?)
     }
 
-    /// Carries out the merge that is due; whether there was one. Blocks on the medium for as long as it
-    /// takes to read and write a few files, a second or two; others read and add meanwhile. What is added
-    /// needs the room on the disk more: without enough for both, and for the disk's reserve, less is done.
+    /// Carries out the merge that is due; whether there was one. Blocks on the medium for as long as it takes
+    /// to read and write a few files, a second or two; others read and add meanwhile. New data has priority for
+    /// disk space: without enough for both, and for the disk's reserve, less is done.
     pub fn merge(&self) -> Result<bool, TreeError> {
         let Some(_merging) = self.begin_merge() else { return Ok(false) };
         let view = self.view();
@@ -314,7 +314,7 @@ impl Tree {
         drop(unread);
     }
 
-    /// Removes files. Those that a reader still has open stay readable until it is done.
+    /// Removes files. Files that a reader still has open stay readable until it is done.
     fn remove(&self, numbers: impl Iterator<Item = u64>) {
         for number in numbers {
             let name = file_name(number);

@@ -89,7 +89,7 @@ impl McpServer {
         if options.token.is_empty() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the token is empty"));
         }
-        self.shared.menu().await;
+        self.shared.tool_list().await;
         // Calls are silent for as long as they take.
         let limits = DoorLimits { connections: MAX_MCP_CONNECTIONS, idle: None };
         let addr = (Ipv4Addr::LOCALHOST, options.port).into();

@@ -13,10 +13,10 @@ mod counts;
 mod http;
 pub mod limits;
 mod lines;
-mod menu;
 mod service;
 mod started;
 mod stdio;
+mod tool_list;
 
 use core::sync::atomic::AtomicBool;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::counts::Counts;
 pub use crate::http::{HttpDoor, HttpOptions};
 use crate::limits::MAX_MCP_CALLS;
-use crate::menu::Menu;
 use crate::started::Started;
+use crate::tool_list::ToolList;
 
 /// A host of tools as clients of the protocol see it. Clones serve the same host.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ struct Shared {
     name: String,
     version: String,
     /// The first list of a host that never changes.
-    menu: OnceCell<Arc<Menu>>,
+    tool_list: OnceCell<Arc<ToolList>>,
     /// Whether a client got a list before the host had looked for its tools.
     listed_early: AtomicBool,
     calls: Semaphore,
@@ -56,7 +56,7 @@ impl McpServer {
             host: Arc::new(host),
             name: name.into(),
             version: version.into(),
-            menu: OnceCell::new(),
+            tool_list: OnceCell::new(),
             listed_early: AtomicBool::new(false),
             calls: Semaphore::new(MAX_MCP_CALLS),
             started: Started::default(),

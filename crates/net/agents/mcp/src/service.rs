@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{MCP_AWAIT_WAIT, MCP_CHANGES_INTERVAL, MCP_GONE_INTERVAL, MCP_START_WAIT};
-use crate::menu::{self, Menu};
+use crate::tool_list::{self, ToolList};
 use crate::{McpServer, Shared, call};
 
 const INSTRUCTIONS: &str = "There are more tools than the list shows. Find them with search_tools, read their \
@@ -25,14 +25,14 @@ const INSTRUCTIONS: &str = "There are more tools than the list shows. Find them 
                             minutes, use start_tool and await_tool.";
 
 impl Shared {
-    /// Which tools of [`menu`] clients have.
+    /// Which tools of [`tool_list`] clients have.
     async fn own_tools(&self) -> &'static [&'static str] {
-        if self.host.changed(0).is_some() { menu::ALL } else { self.menu().await.own }
+        if self.host.changed(0).is_some() { tool_list::ALL } else { self.tool_list().await.own }
     }
 
     /// Waits until a host that looks for its tools, as that of a mesh does, has looked once: a client that asks
     /// at once would get an answer without them.
-    async fn first_look(&self) {
+    async fn first_scan(&self) {
         if let Some(first) = self.host.changed(0)
             && timeout(MCP_AWAIT_WAIT, first).await.is_err()
         {
@@ -42,12 +42,12 @@ impl Shared {
     }
 
     /// The first list.
-    pub(crate) async fn menu(&self) -> Arc<Menu> {
-        let menu = || async { Arc::new(Menu::of(&*self.host).await) };
+    pub(crate) async fn tool_list(&self) -> Arc<ToolList> {
+        let tool_list = || async { Arc::new(ToolList::of(&*self.host).await) };
         if self.host.changed(0).is_none() {
-            return Arc::clone(self.menu.get_or_init(menu).await);
+            return Arc::clone(self.tool_list.get_or_init(tool_list).await);
         }
-        menu().await
+        tool_list().await
     }
 }
 
@@ -114,11 +114,11 @@ impl Client {
         if !is_gone && failure.code != ToolFailure::UNKNOWN_TOOL {
             return failure;
         }
-        let message = menu::missing(&*self.shared.host, name, is_gone).await;
+        let message = tool_list::missing(&*self.shared.host, name, is_gone).await;
         ToolFailure { message, ..failure }
     }
 
-    /// Calls one of the tools of [`menu`] that are about others; `name` is that of the other.
+    /// Calls one of the tools of [`tool_list`] that are about others; `name` is that of the other.
     async fn call_own(
         &self,
         tool: &str,
@@ -127,11 +127,11 @@ impl Client {
         context: &RequestContext<RoleServer>,
     ) -> Result<Value, ToolFailure> {
         let result = match tool {
-            menu::DESCRIBE => match menu::find(&*self.shared.host, name).await {
+            tool_list::DESCRIBE => match tool_list::find(&*self.shared.host, name).await {
                 Some(tool) => Ok(net_tools::Provider::Mcp.tool(&tool)),
                 None => Err(ToolFailure::new(ToolFailure::UNKNOWN_TOOL, "no tool has this name")),
             },
-            menu::START => match self.shared.started.begin(self.run(name, arguments)) {
+            tool_list::START => match self.shared.started.begin(self.run(name, arguments)) {
                 Some(call) => self.shared.started.answer(&call, MCP_START_WAIT).await,
                 None => {
                     let message = "too many calls were started; wait until one of them has ended";
@@ -168,8 +168,8 @@ impl Client {
             };
         }
         let key = match name {
-            menu::SEARCH => "query",
-            menu::AWAIT => "call",
+            tool_list::SEARCH => "query",
+            tool_list::AWAIT => "call",
             _ => "name",
         };
         let Some(text) = arguments.get(key).and_then(Value::as_str).map(str::to_owned) else {
@@ -177,8 +177,8 @@ impl Client {
             return Err(ToolFailure::new(ToolFailure::BAD_ARGUMENTS, message));
         };
         match name {
-            menu::SEARCH => Ok(menu::search(&*self.shared.host, &text).await),
-            menu::AWAIT => self.shared.started.answer(&text, MCP_AWAIT_WAIT).await,
+            tool_list::SEARCH => Ok(tool_list::search(&*self.shared.host, &text).await),
+            tool_list::AWAIT => self.shared.started.answer(&text, MCP_AWAIT_WAIT).await,
             _ => {
                 let arguments = arguments.remove("arguments");
                 let arguments = arguments.unwrap_or_else(|| JsonObject::new().into());
@@ -196,7 +196,7 @@ impl Client {
             self.shared.counts.busy.fetch_add(1, Relaxed);
             return Ok(call::failure("the server carries out too many calls; try again later"));
         };
-        self.shared.first_look().await;
+        self.shared.first_scan().await;
         let arguments = request.arguments.unwrap_or_default();
         let failure = match self.call(&request.name, arguments, context).await {
             Ok(data) => {
@@ -234,8 +234,12 @@ impl ServerHandler for Client {
             .with_server_info(info)
             .with_protocol_version(ProtocolVersion::LATEST_WITH_INITIALIZE);
         // The list of a host that never changes is made before the first client comes.
-        let is_partial =
-            changes || self.shared.menu.get().is_some_and(|menu| menu.own.contains(&menu::SEARCH));
+        let is_partial = changes
+            || self
+                .shared
+                .tool_list
+                .get()
+                .is_some_and(|tool_list| tool_list.own.contains(&tool_list::SEARCH));
         if is_partial { config.with_instructions(INSTRUCTIONS) } else { config }
     }
 
@@ -262,14 +266,14 @@ impl ServerHandler for Client {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        self.shared.first_look().await;
-        Ok(ListToolsResult::with_all_items(self.shared.menu().await.tools.clone()))
+        self.shared.first_scan().await;
+        Ok(ListToolsResult::with_all_items(self.shared.tool_list().await.tools.clone()))
     }
 
     fn get_tool(&self, name: &str) -> Option<Tool> {
         // It is asked for headers that repeat arguments. A host that has to wait for its descriptors has none.
-        let tool = menu::find(&*self.shared.host, name).now_or_never().flatten()?;
-        Some(menu::entry(&tool))
+        let tool = tool_list::find(&*self.shared.host, name).now_or_never().flatten()?;
+        Some(tool_list::entry(&tool))
     }
 
     async fn call_tool(

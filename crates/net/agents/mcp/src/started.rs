@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::call::{Step, step};
 use crate::limits::{MAX_MCP_STARTED, MCP_KEPT, MCP_STARTED_TIME};
 
-/// How far a call is.
+/// The progress of a call.
 #[derive(Clone, Debug)]
 enum State {
     Running { pct: Option<f64>, message: Option<String> },

@@ -55,7 +55,7 @@ impl McpServer {
         let reader = Watched { stream: reader(input)?, gone: Arc::clone(&client) };
         let writer = Watched { stream: writer(output)?, gone: Arc::clone(&client) };
         let serving = async {
-            self.shared.menu().await;
+            self.shared.tool_list().await;
             // A client that leaves before it has said anything is no failure.
             if let Ok(running) = Client::new(self).serve(Lines::new(reader, writer)).await {
                 let _ = running.waiting().await;

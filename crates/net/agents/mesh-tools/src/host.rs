@@ -102,7 +102,7 @@ impl MeshTools {
         let table = Arc::new(watch::Sender::new(Table::default()));
         let approved = selection.approved.clone();
         let looking =
-            tokio::spawn(look(node.clone(), selection, Arc::clone(&table))).abort_handle();
+            tokio::spawn(scan_mesh(node.clone(), selection, Arc::clone(&table))).abort_handle();
         Self { node, table, approved, turn: AtomicUsize::new(0), looking }
     }
 
@@ -122,7 +122,7 @@ impl MeshTools {
     }
 
     /// Ends with the first look at the mesh after this call. What nodes answer shows then.
-    pub fn next_look(&self) -> impl Future<Output = ()> + use<> {
+    pub fn next_scan(&self) -> impl Future<Output = ()> + use<> {
         let mut table = self.table.subscribe();
         // Without a sender there is no further one.
         async move { _ = table.changed().await }
@@ -151,7 +151,7 @@ impl Drop for MeshTools {
 }
 
 /// Keeps the table as the mesh is. A node that is slow holds up no other: its tools come later.
-async fn look(
+async fn scan_mesh(
     node: MeshNode,
     Selection { publishers, mut approved, patience }: Selection,
     table: Arc<watch::Sender<Table>>,

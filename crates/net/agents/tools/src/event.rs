@@ -13,8 +13,7 @@ use crate::schema::MAX_EXACT;
 
 /// One event of a call. The last one is a result or an error, and no other event is either.
 ///
-/// As JSON it is an object whose first key is `type`, with the fields in this order and without those that are
-/// absent.
+/// As JSON it is an object whose first key is `type`, with the fields in this order and without absent fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub enum ToolEvent {

@@ -9,8 +9,12 @@ use net_types::UnixMillis;
 
 /// Reads the machine's clock. A clock before 1970 gives 0.
 pub fn now() -> UnixMillis {
-    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
-    UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    UnixMillis(u64::try_from(since_epoch().as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Reads the machine's clock with its full precision. A clock before 1970 gives zero.
+pub fn since_epoch() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// A time for libraries that format dates. It is at most [`UnixMillis::LAST_DATE`], since they fail on later

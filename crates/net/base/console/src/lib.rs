@@ -2,7 +2,6 @@
 //! that is drawn again and again ([`Screen`]), tables ([`Table`]), numbers with their units, completions
 //! ([`completions`]) and man pages ([`write_man_pages`]).
 
-mod exit;
 mod manual;
 mod progress;
 mod screen;
@@ -18,7 +17,6 @@ use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-pub use exit::{EXIT_CODES, Exit};
 pub use manual::{Shell, completions, write_man_pages};
 pub use progress::watch;
 pub use screen::Screen;

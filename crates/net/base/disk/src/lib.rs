@@ -10,6 +10,7 @@ mod file_system;
 pub mod limits;
 mod memory;
 mod reserve;
+mod room;
 
 use std::fmt;
 use std::io;
@@ -20,6 +21,7 @@ use crate::limits::{DISK_LOW_BYTES, DISK_LOW_SHARE, DISK_RESERVE_BYTES, DISK_RES
 pub use file_system::{FolderLock, FsDisk, LockError, private_folder, sync_file, sync_folder};
 pub use memory::MemoryDisk;
 pub use reserve::{Claim, Reserve, is_full};
+pub use room::{Account, Growth, Pending, Room, ShareFull, TeamId, Teams};
 
 /// Space of the medium that holds a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +43,14 @@ impl DiskUsage {
         DISK_LOW_BYTES.min(self.total_bytes / DISK_LOW_SHARE)
     }
 
+    /// Bytes that blobs and caches may use. Logs and databases on the same medium refuse writes below
+    /// [`Self::low_bytes`] and accept them again above twice as much, so three times as much stays free.
+    pub fn spare_bytes(&self) -> u64 {
+        self.available_bytes.saturating_sub(3 * self.low_bytes())
+    }
+
     /// `StorageFull` if the medium would be almost full with so many bytes more.
-    pub fn ensure_room(&self, bytes: u64) -> io::Result<()> {
+    pub fn check_disk_space(&self, bytes: u64) -> io::Result<()> {
         match self.available_bytes >= bytes.saturating_add(self.low_bytes()) {
             true => Ok(()),
             false => Err(io::ErrorKind::StorageFull.into()),

@@ -12,6 +12,18 @@ pub const DISK_RESERVE_PIECES: u64 = 8;
 pub const DISK_LOW_BYTES: u64 = 1 << 30;
 /// The part of a small disk that counts as low at most.
 pub const DISK_LOW_SHARE: u64 = 20;
+/// A database may store one of so many parts of the room that it shares with files.
+pub const DATABASE_ROOM_PARTS: u64 = 5;
+/// Bytes of a disk that files leave for the log and the history of such a database.
+pub const DATABASE_LOG_BYTES: u64 = 256 << 20;
+/// These are at most one of so many parts of a small disk.
+pub const DATABASE_LOG_PARTS: u64 = 10;
+/// A team may add data until it has so many times what stays free for teams on a node: alone, four fifths.
+pub const NEW_SHARE_FACTOR: u64 = 4;
+/// The same for copies of its data.
+pub const COPY_SHARE_FACTOR: u64 = 9;
+/// Teams leave one of so many parts of the room for files to administrators and to the cluster.
+pub const TEAM_RESERVE_PARTS: u64 = 10;
 
 // A reserve that is made again leaves enough room to accept writes.
 const _: () = assert!(DISK_RESERVE_SHARE * DISK_RESERVE_PIECES > 2 * DISK_LOW_SHARE);

@@ -19,7 +19,7 @@ pub struct MemoryDisk {
     space: Arc<Space>,
 }
 
-/// Bytes that files may take, and those that they take.
+/// The limit on the bytes of files, and their usage.
 #[derive(Debug)]
 struct Space {
     total: u64,

@@ -16,6 +16,14 @@ impl Backoff {
         Self { first, longest, next: first }
     }
 
+    /// Skips the pauses of `failures` earlier failures, for callers that count their attempts.
+    #[must_use]
+    pub fn after(self, failures: u32) -> Self {
+        // After 96 doublings even a nanosecond exceeds every `Duration`.
+        let next = (0..failures.min(96)).fold(self.next, |next, _| next.saturating_mul(2));
+        Self { next, ..self }
+    }
+
     /// The pause after one more failure.
     pub fn pause(&mut self) -> Duration {
         let pause = self.next.min(self.longest);
@@ -47,5 +55,12 @@ mod tests {
         backoff.reset();
         assert_eq!(backoff.jittered(0), Duration::from_secs(1));
         assert_eq!(backoff.jittered(1_024), Duration::from_secs(4));
+    }
+
+    #[test]
+    fn a_count_of_failures_skips_their_pauses() {
+        let backoff = Backoff::new((Duration::from_secs(2), Duration::from_secs(10)));
+        let pauses = [0, 1, 2, 3, u32::MAX].map(|count| backoff.after(count).pause().as_secs());
+        assert_eq!(pauses, [2, 4, 8, 10, 10]);
     }
 }

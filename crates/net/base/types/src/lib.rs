@@ -1,4 +1,4 @@
-//! The vocabulary of the mesh: identifiers, time, addresses and limits.
+//! The vocabulary of the mesh: identifiers, time, addresses, limits, and the failures of commands.
 //!
 //! Invariants: nothing here performs I/O, allocates on a hot path or uses another crate.
 //! Values that came from a network are still unchecked: [`EntityId`] only becomes a verified
@@ -8,6 +8,7 @@
 mod address;
 mod backoff;
 mod bucket;
+mod failure;
 mod histogram;
 mod id;
 mod id_map;
@@ -24,6 +25,7 @@ use net_features as _;
 pub use address::{PeerAddr, is_claimable};
 pub use backoff::Backoff;
 pub use bucket::TokenBucket;
+pub use failure::{EXIT_CODES, Exit, Failure};
 pub use histogram::Histogram;
 pub use id::{CallId, ChannelHash, EntityId, HexError, NodeId, OriginHash, SessionId, StreamId};
 pub use id_map::{IdHasher, IdMap};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-/// What was done so far, in bytes.
+/// The progress of a transfer, in bytes.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Sent to the node or received from it, or found there.

@@ -10,7 +10,7 @@ use crate::schema::{Bounded, DecodeError, Input, Wire, put_varint};
 use crate::{numbers, record};
 
 numbers! {
-    /// What a record of the log is. Numbers below 16 are entries.
+    /// The kind of a log record. Numbers below 16 are entries.
     pub enum RecordKind {
         /// An entry without payload: a leader's first of its term.
         Blank = 1,

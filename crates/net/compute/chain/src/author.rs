@@ -11,14 +11,14 @@ use crate::{CausalLink, ChainEvent};
 /// Entities in one horizon.
 const MAX_ORIGINS: usize = 1_024;
 
-/// What an entity has seen of the chains of others: how far each is. Its digest in a link shows later on what
-/// the event was based.
+/// The last event that an entity has seen of each other entity's chain. Its digest in a link shows later on
+/// what the event was based.
 #[derive(Clone, Debug, Default)]
 pub struct Horizon(BTreeMap<OriginHash, u64>);
 
 impl Horizon {
     /// Notes an event of another entity. Beyond 1,024 entities, new ones are left out; false then.
-    pub fn see(&mut self, origin: OriginHash, sequence: u64) -> bool {
+    pub fn observe(&mut self, origin: OriginHash, sequence: u64) -> bool {
         if self.0.len() >= MAX_ORIGINS && !self.0.contains_key(&origin) {
             return false;
         }

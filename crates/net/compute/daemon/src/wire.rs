@@ -73,7 +73,7 @@ impl std::error::Error for WireError {}
 /// The outputs of one event, or why the daemon could not handle it.
 pub type Outcome<T> = Result<Vec<T>, DaemonError>;
 
-/// How a daemon is.
+/// A daemon's status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Status {
     /// Whether it can do its work.

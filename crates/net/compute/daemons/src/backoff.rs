@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use net_types::Instant;
+use net_types::{Backoff, Instant};
 
 /// The first wait, which doubles with each crash, and the longest.
 const WAITS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -16,17 +16,20 @@ const STABLE: Duration = Duration::from_secs(60);
 
 /// The delay before a crashed program restarts.
 #[derive(Debug, Default)]
-pub(crate) struct Backoff {
+pub(crate) struct RestartDelay {
     crashes: VecDeque<Instant>,
+    /// Crashes since the last stable run, without the first.
+    repeats: u32,
     wait: Duration,
 }
 
-impl Backoff {
+impl RestartDelay {
     /// The program has crashed. Returns the wait until its next start, and whether it is in a crash loop.
     pub(crate) fn crashed(&mut self, now: Instant) -> (Duration, bool) {
         let last = self.crashes.back().copied();
         let is_stable = last.is_none_or(|last| now.since(last) > STABLE + self.wait);
-        self.wait = if is_stable { WAITS.0 } else { (self.wait * 2).min(WAITS.1) };
+        self.repeats = if is_stable { 0 } else { self.repeats.saturating_add(1) };
+        self.wait = Backoff::new(WAITS).after(self.repeats).pause();
         self.crashes.push_back(now);
         while self.crashes.front().is_some_and(|first| now.since(*first) > LOOP.1) {
             self.crashes.pop_front();
@@ -45,7 +48,7 @@ mod tests {
 
     #[test]
     fn waits_double_until_a_crash_loop_or_a_long_run() {
-        let (mut backoff, mut now) = (Backoff::default(), 0);
+        let (mut backoff, mut now) = (RestartDelay::default(), 0);
         let mut crash = |after_s: u64| {
             now += after_s;
             let (wait, loops) = backoff.crashed(Instant::from_nanos(now * 1_000_000_000));

@@ -9,7 +9,9 @@ use net_wasm::limits::WASM_COMPILE_TIME;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::protocol::{Answer, CONTROL, DaemonInfo, DaemonsError, HOSTS, NewDaemon, Order, Wish};
+use crate::protocol::{
+    CONTROL, DaemonInfo, DaemonsError, DaemonsResult, HOSTS, NewDaemon, Order, OrderKind,
+};
 use crate::{journal, letter};
 
 /// Time for an answer. Elections of logs are part of it.
@@ -44,13 +46,13 @@ impl Daemons {
         (node, method): (NodeId, &str),
         request: &Q,
         time: Duration,
-    ) -> Answer<A> {
+    ) -> DaemonsResult<A> {
         let client = self.node.client(CONTROL).at(node).deadline(time);
         let answer =
-            self.node.while_alive(node, client.call::<Q, Answer<A>>(method, request)).await;
+            self.node.while_alive(node, client.call::<Q, DaemonsResult<A>>(method, request)).await;
         match answer {
             Some(Ok(answer)) => answer,
-            Some(Err(error)) => Err(DaemonsError::Unavailable(error.to_string())),
+            Some(Err(error)) => Err(DaemonsError::Unavailable(error.explanation())),
             None => {
                 let text = format!("the node {node} was lost. Try again");
                 Err(DaemonsError::Unavailable(text))
@@ -58,9 +60,9 @@ impl Daemons {
         }
     }
 
-    async fn wish(&self, daemon: &str, wish: Wish) -> Answer<()> {
+    async fn wish(&self, daemon: &str, wish: OrderKind) -> DaemonsResult<()> {
         // The node compiles a new program before it answers.
-        let has_program = matches!(wish, Wish::Create(_) | Wish::Update { .. });
+        let has_program = matches!(wish, OrderKind::Create(_) | OrderKind::Update { .. });
         let time = if has_program { PATIENCE + 2 * WASM_COMPILE_TIME } else { PATIENCE };
         let order = Order { daemon: daemon.to_owned().into(), wish };
         self.ask((self.gate.node(), "wish"), &order, time).await
@@ -68,27 +70,27 @@ impl Daemons {
 
     /// Creates a daemon and starts it on a node that can run it.
     pub async fn run(&self, name: &str, new: NewDaemon) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Create(new)).await
+        self.wish(name, OrderKind::Create(new)).await
     }
 
     /// Starts a daemon that was stopped, where it left off.
     pub async fn start(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Start).await
+        self.wish(name, OrderKind::Start).await
     }
 
     /// Stops a daemon. Its identity and its state stay.
     pub async fn stop(&self, name: &str) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Stop).await
+        self.wish(name, OrderKind::Stop).await
     }
 
     /// Has another program continue with the state of a daemon.
     pub async fn update(&self, name: &str, program: &str) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Update { program: program.to_owned() }).await
+        self.wish(name, OrderKind::Update { program: program.to_owned() }).await
     }
 
     /// Moves a daemon to another node. Returns at once; [`Daemons::show`] says when it is there.
     pub async fn move_to(&self, name: &str, node: NodeId) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Move { to: node.0 }).await
+        self.wish(name, OrderKind::Move { to: node.0 }).await
     }
 
     /// Changes the number of replicas that share the events of a daemon, and of the standbys of each if it is
@@ -99,7 +101,7 @@ impl Daemons {
         replicas: u32,
         standbys: Option<u32>,
     ) -> Result<(), DaemonsError> {
-        self.wish(name, Wish::Scale { replicas, standbys }).await
+        self.wish(name, OrderKind::Scale { replicas, standbys }).await
     }
 
     /// Removes a daemon that was stopped, with its replicas and its history. The logs of its inputs and outputs

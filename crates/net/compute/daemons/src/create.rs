@@ -8,9 +8,9 @@ use net_redex::LogsError;
 use tokio::time::Instant;
 
 use crate::node::{NATIVE, NodeWorld};
-use crate::operator::{self, look};
+use crate::operator::{self, read_history};
 use crate::orders::{check_replicas, check_standbys};
-use crate::protocol::{Answer, DaemonsError, NewDaemon};
+use crate::protocol::{DaemonsError, DaemonsResult, NewDaemon};
 use crate::record::{Group, LogName, MAX_INPUTS, Spec};
 use crate::replicas::check_names;
 use crate::world::{Fault, World};
@@ -20,7 +20,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Refuses what is no program.
-pub(crate) async fn check(world: &NodeWorld, caller: NodeId, program: &str) -> Answer<()> {
+pub(crate) async fn check(world: &NodeWorld, caller: NodeId, program: &str) -> DaemonsResult<()> {
     if program.starts_with(NATIVE) {
         return Ok(());
     }
@@ -32,11 +32,11 @@ pub(crate) async fn create(
     caller: NodeId,
     daemon: &str,
     new: &NewDaemon,
-) -> Answer<()> {
+) -> DaemonsResult<()> {
     check(world, caller, &new.program).await?;
     let team = world.teams.as_ref().and_then(|teams| teams(caller)).unwrap_or_default();
     let (spec, group) = (spec(new.clone(), team)?, group(new)?);
-    match look(world, daemon).await {
+    match read_history(world, daemon).await {
         Ok(history) if history.spec.is_some() => {
             return Err(DaemonsError::Exists(daemon.to_owned()));
         }
@@ -47,10 +47,10 @@ pub(crate) async fn create(
     check_requirements(world, &spec).await?;
     if !spec.output.is_empty() {
         check_output(world, &spec.output).await?;
-        world.log(&spec.output).await?;
+        world.log(&spec.output, &spec.team).await?;
     }
     for input in &spec.inputs {
-        world.log(&input.name).await?;
+        world.log(&input.name, &spec.team).await?;
     }
     match operator::create(world, daemon, &spec, group).await? {
         true => Ok(()),
@@ -59,7 +59,7 @@ pub(crate) async fn create(
 }
 
 /// The part of the first replica. It handles no event before all replicas are there.
-fn group(new: &NewDaemon) -> Answer<Option<Group>> {
+fn group(new: &NewDaemon) -> DaemonsResult<Option<Group>> {
     let (replicas, standbys) = (new.replicas.max(1), new.standbys);
     check_replicas(replicas)?;
     check_standbys(standbys)?;
@@ -70,7 +70,7 @@ fn group(new: &NewDaemon) -> Answer<Option<Group>> {
     })
 }
 
-fn spec(new: NewDaemon, team: String) -> Answer<Spec> {
+fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
     let NewDaemon { program, inputs, output, requires, replicas: _, standbys: _ } = new;
     if inputs.is_empty() || inputs.len() > MAX_INPUTS {
         return Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_INPUTS} inputs")));
@@ -89,7 +89,7 @@ fn spec(new: NewDaemon, team: String) -> Answer<Spec> {
 }
 
 /// Refuses requirements that no node meets.
-async fn check_requirements(world: &NodeWorld, spec: &Spec) -> Answer<()> {
+async fn check_requirements(world: &NodeWorld, spec: &Spec) -> DaemonsResult<()> {
     let begun = Instant::now();
     while !spec.requires.is_empty()
         && let Some(reason) = world.why_none(spec)
@@ -103,7 +103,7 @@ async fn check_requirements(world: &NodeWorld, spec: &Spec) -> Answer<()> {
 }
 
 /// Refuses a log for outputs that others write.
-async fn check_output(world: &NodeWorld, output: &str) -> Answer<()> {
+async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
     let log = match world.logs.open(output).await {
         Ok(log) => log,
         Err(LogsError::NotFound { .. }) => return Ok(()),
@@ -111,7 +111,7 @@ async fn check_output(world: &NodeWorld, output: &str) -> Answer<()> {
     };
     for other in world.daemons().await? {
         // A daemon that cannot be read now is no reason to refuse this one.
-        let spec = look(world, &other).await.ok().and_then(|history| history.spec);
+        let spec = read_history(world, &other).await.ok().and_then(|history| history.spec);
         if spec.is_some_and(|spec| spec.output == output) {
             let text = format!(
                 "the daemon {other:?} writes to the log {output:?}. Choose another output log"

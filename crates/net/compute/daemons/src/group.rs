@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use crate::history::History;
-use crate::record::{Ask, Group, MAX_SHARES, Share};
+use crate::record::{DaemonCommand, Group, MAX_SHARES, Share};
 
 /// Replicas of a group.
 pub(crate) const MAX_REPLICAS: u32 = 255;
@@ -55,21 +55,21 @@ pub(crate) fn group_of(name: &str) -> (&str, u32) {
 
 impl Group {
     /// Takes note of what is asked, in the record with this number. Returns whether that has an effect.
-    pub(crate) fn apply(&mut self, at: u64, ask: Ask) -> bool {
+    pub(crate) fn apply(&mut self, at: u64, ask: DaemonCommand) -> bool {
         match ask {
-            Ask::Scale { replicas, standbys } => {
+            DaemonCommand::Scale { replicas, standbys } => {
                 if self.index == 0 && replicas != self.replicas {
                     self.change = at;
                 }
                 (self.replicas, self.standbys) = (replicas, standbys);
             }
-            Ask::Hold { change } => {
+            DaemonCommand::Hold { change } => {
                 if change <= self.applied || self.held >= Some(change) {
                     return false;
                 }
                 self.held = Some(change);
             }
-            Ask::Share { change, shares } => {
+            DaemonCommand::Share { change, shares } => {
                 if self.held != Some(change) {
                     return false;
                 }
@@ -80,7 +80,10 @@ impl Group {
                 (self.shares, self.applied) = (shares, change);
                 (self.held, self.held_at) = (None, Vec::new());
             }
-            Ask::Start {} | Ask::Stop {} | Ask::Program { .. } | Ask::Target { .. } => {
+            DaemonCommand::Start {}
+            | DaemonCommand::Stop {}
+            | DaemonCommand::Program { .. }
+            | DaemonCommand::Target { .. } => {
                 return false;
             }
         }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::record::{Ask, Group, Record, Saved, Spec};
+use crate::record::{DaemonCommand, Group, Record, Saved, Spec};
 
 /// The last outputs, which may not be in their log yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,13 +71,13 @@ impl History {
             Record::Asked { ask } => {
                 let Some(spec) = &mut self.spec else { return false };
                 match ask {
-                    Ask::Start {} => {
+                    DaemonCommand::Start {} => {
                         self.is_restarted |= self.stopped.is_some();
                         (spec.is_running, self.stopped) = (true, None);
                     }
-                    Ask::Stop {} => (spec.is_running, spec.target) = (false, None),
-                    Ask::Program { program } => spec.program = program,
-                    Ask::Target { node } => spec.target = node,
+                    DaemonCommand::Stop {} => (spec.is_running, spec.target) = (false, None),
+                    DaemonCommand::Program { program } => spec.program = program,
+                    DaemonCommand::Target { node } => spec.target = node,
                     ask => return self.group.apply(at, ask),
                 }
                 self.ready = self.ready.filter(|node| spec.target == Some(*node));
@@ -225,7 +225,7 @@ mod tests {
             Record::Claimed { host: 1, incarnation: 1 },
             ran(1, 1),
             Record::Claimed { host: 2, incarnation: 2 },
-            Record::Asked { ask: Ask::Target { node: Some(3) } },
+            Record::Asked { ask: DaemonCommand::Target { node: Some(3) } },
             Record::Ready { node: 3 },
             Record::Released { incarnation: 2, heir: Some(3) },
             Record::Claimed { host: 3, incarnation: 3 },

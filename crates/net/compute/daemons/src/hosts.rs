@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant as Clock, timeout};
 
-use crate::backoff::Backoff;
-use crate::host::{Host, Local, Signal, Trouble};
-use crate::operator::{abandon, look};
-use crate::protocol::Doing;
+use crate::backoff::RestartDelay;
+use crate::host::{Host, HostFault, Local, Signal};
+use crate::operator::{abandon, read_history};
+use crate::protocol::Assignment;
 use crate::world::{Fault, World};
 
 /// Time between two looks at daemons that leave.
@@ -86,9 +86,10 @@ impl<W: World> Hosts<W> {
 
     /// Waits until the node does something else for a daemon than `known`, for [`CHANGE_TIME`] at most. Returns
     /// what it does; nothing if it does nothing.
-    pub(crate) async fn changed(&self, name: &str, known: Option<&Doing>) -> Option<Local> {
+    pub(crate) async fn changed(&self, name: &str, known: Option<&Assignment>) -> Option<Local> {
         let mut local = lock(&self.slots).get(name)?.local.subscribe();
-        let is_new = |local: &Local| known != Some(&Doing::from(local)) || local.phase == ENDED;
+        let is_new =
+            |local: &Local| known != Some(&Assignment::from(local)) || local.phase == ENDED;
         if let Ok(changed) = timeout(CHANGE_TIME, local.wait_for(is_new)).await {
             changed.ok()?;
         }
@@ -150,7 +151,7 @@ async fn keep<W: World>(
     signal: watch::Receiver<Signal>,
     local: &Arc<watch::Sender<Local>>,
 ) {
-    let (mut backoff, started) = (Backoff::default(), Clock::now());
+    let (mut backoff, started) = (RestartDelay::default(), Clock::now());
     loop {
         let (trouble, host) =
             match Host::open(world.clone(), name, signal.clone(), local.clone()).await {
@@ -162,19 +163,19 @@ async fn keep<W: World>(
             };
         let (reason, wait, phase) = match trouble {
             // The daemon was removed.
-            Trouble::Fault(Fault::Missing) => return,
-            Trouble::Astray => {
+            HostFault::Fault(Fault::Missing) => return,
+            HostFault::Astray => {
                 tokio::time::sleep(LOOK).await;
                 continue;
             }
-            Trouble::Crash(reason) => {
+            HostFault::Crash(reason) => {
                 let now = Instant::from_nanos(started.elapsed().as_nanos() as u64);
                 let (wait, is_loop) = backoff.crashed(now);
                 local.send_modify(|local| local.has_crashed = true);
                 (reason, wait, if is_loop { "crash loop" } else { "waiting" })
             }
-            Trouble::Fault(Fault::Final(reason)) => (reason, 10 * RETRY, "failed"),
-            Trouble::Fault(fault) => (fault.to_string(), RETRY, "waiting"),
+            HostFault::Fault(Fault::Final(reason)) => (reason, 10 * RETRY, "failed"),
+            HostFault::Fault(fault) => (fault.to_string(), RETRY, "waiting"),
         };
         tracing::warn!(target: "net::daemons", daemon = %name, %reason, "a daemon has stopped");
         let text = format!("stopped, next start in {} s: {reason}", wait.as_secs());
@@ -197,12 +198,12 @@ async fn rest<W: World>(
     wait: Duration,
 ) -> bool {
     let until = Clock::now() + wait;
-    let before = look(world, name).await.ok().and_then(|history| history.spec);
+    let before = read_history(world, name).await.ok().and_then(|history| history.spec);
     while Clock::now() < until {
         let time = RETRY.min(until.saturating_duration_since(Clock::now()));
         let leaves = signal.wait_for(|signal| signal.leaves);
         let is_leaving = timeout(time, leaves).await.is_ok();
-        let spec = look(world, name).await.ok().and_then(|history| history.spec);
+        let spec = read_history(world, name).await.ok().and_then(|history| history.spec);
         if is_leaving || spec.as_ref().is_some_and(|spec| !spec.is_running) {
             // The program does not run, so there is nothing to save.
             return abandon(world, name).await.is_err();

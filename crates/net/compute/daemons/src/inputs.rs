@@ -201,7 +201,7 @@ impl<L: Journal> Inputs<L> {
     /// Why an input cannot be read, if that is so. Each call asks the logs, and the next one has the answers.
     pub(crate) fn trouble(&mut self) -> Option<String> {
         self.all.iter_mut().fold(None, |first, reader| {
-            let fault = reader.probe.look(&reader.log, reader.next, reader.ready.is_empty());
+            let fault = reader.probe.check(&reader.log, reader.next, reader.ready.is_empty());
             first.or(fault.map(|fault| fault.of(&title(&reader.name)).to_string()))
         })
     }

@@ -21,8 +21,8 @@ pub(crate) async fn open_history<L: Journal>(
     log: &L,
     seed: [u8; 32],
 ) -> Result<(History, Chain, u64), Fault> {
-    let (end, mut look) = (log.end().await?, FIRST_LOOK);
-    let mut from = end.saturating_sub(look);
+    let (end, mut read_history) = (log.end().await?, FIRST_LOOK);
+    let mut from = end.saturating_sub(read_history);
     loop {
         // Where older events end. A recovery leaves millions of unused numbers before `from`.
         let mut older = from;
@@ -56,8 +56,8 @@ pub(crate) async fn open_history<L: Journal>(
             }
             _ if from == 0 => 0,
             _ => {
-                look = look.saturating_mul(16);
-                from = older.saturating_sub(look);
+                read_history = read_history.saturating_mul(16);
+                from = older.saturating_sub(read_history);
                 continue;
             }
         };

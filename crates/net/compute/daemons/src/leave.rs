@@ -7,10 +7,10 @@ use tokio::time::{Instant, timeout};
 use crate::group::group_of;
 use crate::hosts::Hosts;
 use crate::node::NodeWorld;
-use crate::operator::{self, look};
+use crate::operator::{self, read_history};
 use crate::orders::check_freeze;
-use crate::protocol::{Answer, Room};
-use crate::record::{Ask, Group, Spec};
+use crate::protocol::{DaemonsResult, NodeCapacity};
+use crate::record::{DaemonCommand, Group, Spec};
 use crate::server::{LEAVE, closed};
 use crate::supervisor::Mesh;
 use crate::world::World;
@@ -19,18 +19,18 @@ use crate::world::World;
 const LOOK: Duration = Duration::from_millis(250);
 
 /// What a node has, for those that look for a place for a daemon.
-pub(crate) fn room<W: World>(hosts: &Hosts<W>, daemon: &str) -> Room {
+pub(crate) fn room<W: World>(hosts: &Hosts<W>, daemon: &str) -> NodeCapacity {
     let (all, group) = (hosts.list(), group_of(daemon).0);
     let siblings = all.keys().filter(|name| *name != daemon && group_of(name).0 == group).count();
     let done = all.get(daemon).and_then(|local| local.done);
-    Room { daemons: all.len() as u64, siblings: siblings as u64, done }
+    NodeCapacity { daemons: all.len() as u64, siblings: siblings as u64, done }
 }
 
 /// The daemons of a node that is to have none, and why each is still there.
 pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
     let (own, mut left) = (world.own(), Vec::new());
     for name in world.hosts.get().map(Hosts::list).unwrap_or_default().into_keys() {
-        let history = match look(world, &name).await {
+        let history = match read_history(world, &name).await {
             Ok(history) => history,
             Err(fault) => {
                 left.push((name, format!("its history cannot be read: {fault}")));
@@ -58,7 +58,7 @@ pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
 
 /// Moves all daemons of this node to others. Those that no other node takes in time are stopped here, and start
 /// elsewhere as soon as a node takes them. Returns their names.
-pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> Answer<Vec<String>> {
+pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> DaemonsResult<Vec<String>> {
     let (until, own) = (Instant::now() + time, world.own());
     let hosts = world.hosts.get().ok_or_else(closed)?;
     hosts.close(true);
@@ -69,7 +69,7 @@ pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> Answer<Vec<Strin
         }
         for name in names {
             // One that cannot be read now is read again.
-            let Ok(history) = look(world, &name).await else { continue };
+            let Ok(history) = read_history(world, &name).await else { continue };
             match history.spec.as_ref().filter(|_| history.host == Some(own)) {
                 Some(spec) if spec.target.is_none() => {
                     move_away(world, &name, spec, &history.group).await?;
@@ -88,14 +88,14 @@ pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> Answer<Vec<Strin
     Ok(left)
 }
 
-async fn move_away(world: &NodeWorld, name: &str, spec: &Spec, group: &Group) -> Answer<()> {
+async fn move_away(world: &NodeWorld, name: &str, spec: &Spec, group: &Group) -> DaemonsResult<()> {
     let others = world.candidates(name, spec, group).await;
     let Some(to) = others.into_iter().find(|node| *node != world.own()) else { return Ok(()) };
     let reason = format!("its host {} is drained", world.title(world.own()));
     let Some(begun) = world.reconciler.begin("move daemon", name, &reason) else {
         return check_freeze(world).await;
     };
-    let asked = operator::ask(world, name, Ask::Target { node: Some(to) }).await;
+    let asked = operator::ask(world, name, DaemonCommand::Target { node: Some(to) }).await;
     begun.end(asked.clone().map_err(|fault| fault.to_string()));
     Ok(asked?)
 }

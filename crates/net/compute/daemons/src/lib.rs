@@ -15,9 +15,9 @@
 
 mod access;
 mod backoff;
-mod care;
 mod chain;
 mod client;
+mod controller;
 mod create;
 mod group;
 mod history;
@@ -46,7 +46,7 @@ mod supervisor;
 mod tests;
 mod world;
 
-pub use access::{Admission, Want};
+pub use access::{Admission, Intent};
 pub use client::{Daemons, history_of, is_chained, line_of};
 pub use net_wasm::run_compiler;
 pub use node::Factory;

@@ -11,7 +11,7 @@ use net_types::NodeId;
 use tokio::time::Instant;
 
 use crate::history::History;
-use crate::protocol::Doing;
+use crate::protocol::Assignment;
 
 /// Failures in a row after which a node counts as lost, though it is heard.
 const MISSES: u32 = 2;
@@ -22,11 +22,11 @@ const GIVEN_UP: Duration = Duration::from_secs(30);
 
 /// A node that looks after the daemon, or is to.
 #[derive(Clone, Debug)]
-pub(crate) struct Nearby {
+pub(crate) struct Assignee {
     /// Number of the call that it has to answer.
     pub(crate) call: u64,
     pub(crate) is_standby: bool,
-    pub(crate) doing: Option<Doing>,
+    pub(crate) doing: Option<Assignment>,
     /// Why it did not answer last, and how often in a row.
     pub(crate) fault: Option<String>,
     misses: u32,
@@ -36,7 +36,7 @@ pub(crate) struct Nearby {
     promised: Option<Instant>,
 }
 
-impl Nearby {
+impl Assignee {
     pub(crate) fn new(is_standby: bool, now: Instant) -> Self {
         Self {
             call: 0,
@@ -50,7 +50,7 @@ impl Nearby {
     }
 
     /// It has answered.
-    pub(crate) fn hear(&mut self, doing: Doing) {
+    pub(crate) fn hear(&mut self, doing: Assignment) {
         (self.doing, self.fault, self.misses) = (Some(doing), None, 0);
     }
 
@@ -128,13 +128,13 @@ pub(crate) struct Found {
 /// Decides the next step for a daemon. The daemon is to run.
 pub(crate) fn need(
     history: &History,
-    nodes: &BTreeMap<u64, Nearby>,
+    nodes: &BTreeMap<u64, Assignee>,
     conditions: &Conditions,
     now: Instant,
 ) -> Found {
     let mut found = Found::default();
     let host = history.host.or(history.heir);
-    let is_lost = |node: u64| nodes.get(&node).is_some_and(Nearby::is_lost);
+    let is_lost = |node: u64| nodes.get(&node).is_some_and(Assignee::is_lost);
     found.keeps.extend(host.map(|host| (host, false)));
     let promised = nodes.iter().filter_map(|(node, nearby)| {
         let at = nearby.promised.filter(|_| Some(*node) != history.host && !nearby.is_lost())?;
@@ -178,7 +178,7 @@ mod tests {
     use net_types::UnixMillis;
 
     use super::*;
-    use crate::record::{Ask, Record, Spec};
+    use crate::record::{DaemonCommand, Record, Spec};
 
     fn history(host: Option<u64>, standbys: u32) -> History {
         let mut history = History::default();
@@ -192,16 +192,16 @@ mod tests {
             team: String::new(),
         };
         history.apply(0, Record::Wanted { spec });
-        history.apply(1, Record::Asked { ask: Ask::Scale { replicas: 1, standbys } });
+        history.apply(1, Record::Asked { ask: DaemonCommand::Scale { replicas: 1, standbys } });
         if let Some(host) = host {
             history.apply(2, Record::Claimed { host, incarnation: 1 });
         }
         history
     }
 
-    fn answers(phase: &str, is_standby: bool, now: Instant) -> Nearby {
-        let mut nearby = Nearby::new(is_standby, now);
-        nearby.hear(Doing { phase: phase.to_owned(), reason: None });
+    fn answers(phase: &str, is_standby: bool, now: Instant) -> Assignee {
+        let mut nearby = Assignee::new(is_standby, now);
+        nearby.hear(Assignment { phase: phase.to_owned(), reason: None });
         nearby
     }
 
@@ -210,7 +210,7 @@ mod tests {
         let (now, quiet) = (Instant::now(), Conditions::default());
         let history = history(Some(7), 1);
         let mut nodes = BTreeMap::from([(7, answers("running", false, now))]);
-        let found = |nodes: &BTreeMap<u64, Nearby>| need(&history, nodes, &quiet, now);
+        let found = |nodes: &BTreeMap<u64, Assignee>| need(&history, nodes, &quiet, now);
         assert_eq!(found(&nodes).need, Some(Need::Standby));
         nodes.insert(8, answers("standby", true, now));
         assert_eq!(found(&nodes).need, None);
@@ -240,7 +240,7 @@ mod tests {
         ]);
         let found = need(&self::history(Some(6), 1), &beside, &conditions, now);
         assert_eq!((found.need, found.keeps.contains_key(&7)), (Some(Need::Standby), false));
-        history.apply(3, Record::Asked { ask: Ask::Target { node: Some(8) } });
+        history.apply(3, Record::Asked { ask: DaemonCommand::Target { node: Some(8) } });
         let found = need(&history, &nodes, &conditions, now);
         assert_eq!((found.need, found.keeps.contains_key(&8)), (None, true));
     }

@@ -20,11 +20,13 @@ use crate::limits::MAX_DAEMON_STATE_BYTES;
 use crate::modules::Modules;
 use crate::placement::order;
 use crate::program::{Crash, Native, Program};
-use crate::protocol::{Answer, Attend, CONTROL, DaemonsError, Doing, Ensure, GROUPS, HOSTS, Room};
+use crate::protocol::{
+    Assign, Assignment, CONTROL, DaemonsError, DaemonsResult, Ensure, GROUPS, HOSTS, NodeCapacity,
+};
 use crate::record::{Group, Spec, State};
 use crate::supervisor::Mesh;
 use crate::world::{Events, Fault, Follow, Journal, World};
-use crate::{Admission, Audit, HostOptions, Want};
+use crate::{Admission, Audit, HostOptions, Intent};
 
 /// Bytes of a state that is in the history itself.
 const INLINE_BYTES: usize = 256 << 10;
@@ -91,6 +93,7 @@ impl From<LogsError> for Fault {
             | LogsError::Unreachable(_)
             | LogsError::Storage(_)
             | LogsError::DiskFull
+            | LogsError::ShareFull(_)
             | LogsError::Stopping => Self::Passing(error.to_string()),
             LogsError::NotFound { .. } | LogsError::Replaced { .. } => Self::Missing,
             LogsError::Name(_)
@@ -215,7 +218,7 @@ impl NodeWorld {
     }
 
     /// Checks a caller.
-    pub(crate) fn check(&self, caller: NodeId, want: Want<'_>) -> Answer<()> {
+    pub(crate) fn check(&self, caller: NodeId, want: Intent<'_>) -> DaemonsResult<()> {
         match &self.admission {
             Some(admission) if !admission(caller, want) => {
                 Err(DaemonsError::Denied(format!("the node {caller} may not {want}")))
@@ -231,14 +234,15 @@ impl NodeWorld {
     }
 
     /// Asks a node something about its daemons.
-    pub(crate) async fn call<Q, A>(&self, node: u64, method: &str, request: &Q) -> Answer<A>
+    pub(crate) async fn call<Q, A>(&self, node: u64, method: &str, request: &Q) -> DaemonsResult<A>
     where
         Q: serde::Serialize + Sync,
         A: serde::de::DeserializeOwned,
     {
         let peer = NodeId(node);
         let client = self.node.client(CONTROL).at(peer).deadline(ANSWER_TIME);
-        let answer = self.node.while_alive(peer, client.call::<Q, Answer<A>>(method, request));
+        let answer =
+            self.node.while_alive(peer, client.call::<Q, DaemonsResult<A>>(method, request));
         let silent = || Fault::Passing(format!("node {peer} does not answer")).into();
         match answer.await {
             Some(Ok(answer)) => answer,
@@ -249,10 +253,10 @@ impl NodeWorld {
 
 impl NodeWorld {
     /// The same with a node of an older version, which answers at once.
-    async fn attend_older(&self, node: u64, attend: Attend) -> Result<Doing, Fault> {
-        let Attend { daemon, gone, .. } = attend;
+    async fn attend_older(&self, node: u64, attend: Assign) -> Result<Assignment, Fault> {
+        let Assign { daemon, gone, .. } = attend;
         self.call::<_, ()>(node, "ensure", &Ensure { daemon: daemon.clone(), gone }).await?;
-        let doing = self.call::<_, Option<Doing>>(node, "doing", &daemon).await?;
+        let doing = self.call::<_, Option<Assignment>>(node, "doing", &daemon).await?;
         doing.ok_or_else(|| Fault::Passing("the node does nothing for it".to_owned()))
     }
 }
@@ -272,7 +276,7 @@ impl World for NodeWorld {
         Ok(self.logs.open(name).await?)
     }
 
-    async fn log(&self, name: &str) -> Result<Log, Fault> {
+    async fn log(&self, name: &str, team: &str) -> Result<Log, Fault> {
         match self.open(name).await {
             Err(Fault::Missing) => {
                 let settings = match name.starts_with("daemon/") {
@@ -280,7 +284,8 @@ impl World for NodeWorld {
                     true => Settings { keep_bytes: HISTORY_BYTES, ..Settings::default() },
                     false => Settings::default(),
                 };
-                Ok(self.logs.open_or_create(name, settings).await?)
+                let logs = self.logs.for_team(Some(team).filter(|team| !team.is_empty()));
+                Ok(logs.open_or_create(name, settings).await?)
             }
             found => found,
         }
@@ -375,7 +380,7 @@ impl Mesh for NodeWorld {
         };
         let asked = iter(nodes).map(|node| async move {
             let name = daemon.to_owned();
-            let room = self.call::<_, Room>(node.0, "room", &name);
+            let room = self.call::<_, NodeCapacity>(node.0, "room", &name);
             (node, timeout(ROOM_TIME, room).await.ok().and_then(Result::ok))
         });
         let rooms = asked.buffer_unordered(MAX_ASKED).collect().await;
@@ -388,12 +393,12 @@ impl Mesh for NodeWorld {
     fn attend(
         &self,
         node: u64,
-        attend: Attend,
-    ) -> impl Future<Output = Result<Doing, Fault>> + Send + 'static {
+        attend: Assign,
+    ) -> impl Future<Output = Result<Assignment, Fault>> + Send + 'static {
         let world = self.clone();
         async move {
             let client = world.node.client(CONTROL).at(NodeId(node)).deadline(ATTEND_TIME);
-            let answer = client.call::<_, Answer<Doing>>("attend", &attend);
+            let answer = client.call::<_, DaemonsResult<Assignment>>("attend", &attend);
             match world.node.while_alive(NodeId(node), answer).await {
                 Some(Ok(answer)) => Ok(answer?),
                 Some(Err(RpcError::ServerError { status: Status::NOT_FOUND, .. })) => {

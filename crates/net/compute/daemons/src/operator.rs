@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::history::History;
 use crate::journal::{name, open_history};
 use crate::letter;
-use crate::record::{Ask, Group, Record, Spec};
+use crate::record::{DaemonCommand, Group, Record, Spec};
 use crate::world::{Fault, Journal, World};
 
 const PAUSE: Duration = Duration::from_millis(50);
@@ -13,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const ATTEMPTS: usize = 100;
 
 /// What the history of a daemon says.
-pub(crate) async fn look<W: World>(world: &W, daemon: &str) -> Result<History, Fault> {
+pub(crate) async fn read_history<W: World>(world: &W, daemon: &str) -> Result<History, Fault> {
     let log = world.open(&name(daemon)).await?;
     Ok(open_history(&log, world.seed(daemon)).await?.0)
 }
@@ -26,7 +26,7 @@ pub(crate) async fn create<W: World>(
     spec: &Spec,
     group: Option<Group>,
 ) -> Result<bool, Fault> {
-    let log = world.log(&name(daemon)).await?;
+    let log = world.log(&name(daemon), &spec.team).await?;
     let mut last = None;
     let records = [Record::Wanted { spec: spec.clone() }];
     let grouped = group.map(|group| Record::Grouped { group });
@@ -48,7 +48,11 @@ pub(crate) async fn create<W: World>(
 }
 
 /// Asks the host of a daemon, or the next one, for something.
-pub(crate) async fn ask<W: World>(world: &W, daemon: &str, ask: Ask) -> Result<(), Fault> {
+pub(crate) async fn ask<W: World>(
+    world: &W,
+    daemon: &str,
+    ask: DaemonCommand,
+) -> Result<(), Fault> {
     send(world, daemon, &Record::Asked { ask }).await
 }
 

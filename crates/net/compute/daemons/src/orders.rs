@@ -11,9 +11,9 @@ use crate::create::{check, create};
 use crate::group::{MAX_REPLICAS, MAX_STANDBYS, group_of};
 use crate::journal;
 use crate::node::NodeWorld;
-use crate::operator::{self, look};
-use crate::protocol::{Answer, DaemonsError, Order, Wish};
-use crate::record::Ask;
+use crate::operator::{self, read_history};
+use crate::protocol::{DaemonsError, DaemonsResult, Order, OrderKind};
+use crate::record::DaemonCommand;
 use crate::replicas::check_names;
 use crate::show::show;
 use crate::world::{Fault, World};
@@ -22,7 +22,7 @@ use crate::world::{Fault, World};
 const STOP_TIME: Duration = Duration::from_secs(10);
 const STOP_LOOK: Duration = Duration::from_millis(50);
 
-pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> Answer<()> {
+pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     match world.logs.open(&journal::name(daemon)).await {
         Ok(_) => Ok(()),
         Err(LogsError::NotFound { .. }) => Err(DaemonsError::NotFound(daemon.to_owned())),
@@ -31,7 +31,7 @@ pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> Answer<()> {
 }
 
 /// Refuses changes while the mesh is frozen.
-pub(crate) async fn check_freeze(world: &NodeWorld) -> Answer<()> {
+pub(crate) async fn check_freeze(world: &NodeWorld) -> DaemonsResult<()> {
     let conditions = world.reconciler.current_conditions().await;
     let Some(freeze) = &conditions.freeze else { return Ok(()) };
     Err(DaemonsError::Denied(format!("{freeze}. End that with `net-mesh ice thaw`")))
@@ -44,41 +44,41 @@ fn tell(world: &NodeWorld, caller: NodeId, what: String) {
 }
 
 /// Writes into the history of a daemon what an operator wants.
-pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> Answer<()> {
+pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> DaemonsResult<()> {
     check_freeze(world).await?;
     let Order { daemon, wish } = order;
-    if let Wish::Create(new) = wish {
+    if let OrderKind::Create(new) = wish {
         create(world, caller, daemon, new).await?;
         tell(world, caller, format!("created the daemon {}", &**daemon));
         return Ok(());
     }
     exists(world, daemon).await?;
     match wish {
-        Wish::Stop => check_first(world, daemon, "stop").await?,
-        Wish::Update { .. } => check_first(world, daemon, "update").await?,
-        Wish::Scale { .. } => check_first(world, daemon, "scale").await?,
-        Wish::Create(_) | Wish::Start | Wish::Move { .. } => {}
+        OrderKind::Stop => check_first(world, daemon, "stop").await?,
+        OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
+        OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
+        OrderKind::Create(_) | OrderKind::Start | OrderKind::Move { .. } => {}
     }
     let (ask, what) = match wish {
-        Wish::Create(_) | Wish::Start => (Ask::Start {}, "started"),
-        Wish::Stop => (Ask::Stop {}, "stopped"),
-        Wish::Update { program } => {
-            let spec = look(world, daemon).await?.spec;
+        OrderKind::Create(_) | OrderKind::Start => (DaemonCommand::Start {}, "started"),
+        OrderKind::Stop => (DaemonCommand::Stop {}, "stopped"),
+        OrderKind::Update { program } => {
+            let spec = read_history(world, daemon).await?.spec;
             let spec = spec.ok_or_else(|| DaemonsError::NotFound(daemon.to_string()))?;
             let inputs: Vec<String> = spec.inputs.iter().map(|log| log.name.clone()).collect();
             let output = Some(spec.output.as_str()).filter(|log| !log.is_empty());
             of_program(world, caller, &inputs, output)?;
             check(world, caller, program).await?;
-            (Ask::Program { program: program.clone() }, "updated")
+            (DaemonCommand::Program { program: program.clone() }, "updated")
         }
-        Wish::Move { to } => (Ask::Target { node: Some(*to) }, "moved"),
-        Wish::Scale { replicas, standbys } => {
-            let group = look(world, daemon).await?.group;
+        OrderKind::Move { to } => (DaemonCommand::Target { node: Some(*to) }, "moved"),
+        OrderKind::Scale { replicas, standbys } => {
+            let group = read_history(world, daemon).await?.group;
             check_replicas(*replicas)?;
             check_names(world, daemon, *replicas).await?;
             let standbys = standbys.unwrap_or(group.standbys);
             check_standbys(standbys)?;
-            (Ask::Scale { replicas: *replicas, standbys }, "scaled")
+            (DaemonCommand::Scale { replicas: *replicas, standbys }, "scaled")
         }
     };
     operator::ask(world, daemon, ask).await?;
@@ -86,7 +86,7 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> A
     Ok(())
 }
 
-pub(crate) fn check_standbys(standbys: u32) -> Answer<()> {
+pub(crate) fn check_standbys(standbys: u32) -> DaemonsResult<()> {
     match standbys <= MAX_STANDBYS {
         true => Ok(()),
         false => {
@@ -95,7 +95,7 @@ pub(crate) fn check_standbys(standbys: u32) -> Answer<()> {
     }
 }
 
-pub(crate) fn check_replicas(replicas: u32) -> Answer<()> {
+pub(crate) fn check_replicas(replicas: u32) -> DaemonsResult<()> {
     match (1..=MAX_REPLICAS).contains(&replicas) {
         true => Ok(()),
         false => Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_REPLICAS} replicas"))),
@@ -103,9 +103,9 @@ pub(crate) fn check_replicas(replicas: u32) -> Answer<()> {
 }
 
 /// Refuses to change one replica without its group: its share of the events would have no replica, or two.
-async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> Answer<()> {
+async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResult<()> {
     let (group, index) = group_of(daemon);
-    if index == 0 || look(world, daemon).await?.group.index == 0 {
+    if index == 0 || read_history(world, daemon).await?.group.index == 0 {
         return Ok(());
     }
     match exists(world, group).await {
@@ -118,16 +118,16 @@ async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> Answer<()> 
 }
 
 /// Removes a daemon that was stopped, with its replicas.
-pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> Answer<()> {
+pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> DaemonsResult<()> {
     check_freeze(world).await?;
     exists(world, daemon).await?;
     check_first(world, daemon, "rm").await?;
-    let is_first = look(world, daemon).await?.group.index == 0;
+    let is_first = read_history(world, daemon).await?.group.index == 0;
     let is_replica = |name: &String| is_first && name != daemon && group_of(name).0 == daemon;
     let mut names: Vec<String> = world.daemons().await?.into_iter().filter(is_replica).collect();
     let mut replicas = Vec::new();
     for name in names.drain(..) {
-        if look(world, &name).await?.group.index > 0 {
+        if read_history(world, &name).await?.group.index > 0 {
             replicas.push(name);
         }
     }
@@ -145,7 +145,7 @@ pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> A
 }
 
 /// Waits for the end of a daemon that was stopped a moment ago.
-async fn wait_for_end(world: &NodeWorld, daemon: &str) -> Answer<()> {
+async fn wait_for_end(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     let end = Instant::now() + STOP_TIME;
     loop {
         let shown = show(world, daemon).await?;
@@ -161,7 +161,7 @@ async fn wait_for_end(world: &NodeWorld, daemon: &str) -> Answer<()> {
 }
 
 /// Keeps the states and programs of a daemon no longer.
-async fn release(world: &NodeWorld, daemon: &str) -> Answer<()> {
+async fn release(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     let names = ["state", "program"].map(|what| format!("{what} of {daemon}"));
     let (blobs, _) = world.blobs.list().await.map_err(Fault::from)?;
     for blob in blobs {

@@ -7,7 +7,7 @@ use net_node::{NodeId, sort_by_rank};
 
 use crate::group::group_of;
 use crate::node::{NATIVE, NodeWorld, native};
-use crate::protocol::{HOSTS, Room, TAKES};
+use crate::protocol::{HOSTS, NodeCapacity, TAKES};
 use crate::record::Spec;
 
 /// Daemons that a node may have more than another one before it is worse, if it has the events.
@@ -18,7 +18,7 @@ const NEARER: u64 = 4;
 /// they need no network to read them. `rooms` has nothing of nodes that did not say what room they have.
 pub(crate) fn order(
     daemon: &str,
-    rooms: Vec<(NodeId, Option<Room>)>,
+    rooms: Vec<(NodeId, Option<NodeCapacity>)>,
     holders: &[NodeId],
     machine_of: impl Fn(NodeId) -> Option<String>,
 ) -> Vec<NodeId> {
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn replicas_spread_and_full_nodes_come_last() {
-        let room = |daemons, siblings| Some(Room { daemons, siblings, done: None });
+        let room = |daemons, siblings| Some(NodeCapacity { daemons, siblings, done: None });
         let nodes = || (1..=5).map(NodeId);
         let empty: Vec<_> = nodes().map(|node| (node, room(0, 0))).collect();
         let first = |name: &str| order(name, empty.clone(), &[], |_| None)[0];

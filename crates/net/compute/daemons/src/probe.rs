@@ -20,7 +20,7 @@ pub(crate) struct Probe {
 impl Probe {
     /// Looks at a log whose reader has got the events before `next`, and has none ready if it `is_idle`.
     /// Returns why they do not arrive. Time must pass between two looks.
-    pub(crate) fn look<L: Journal>(&mut self, log: &L, next: u64, is_idle: bool) -> Option<Fault> {
+    pub(crate) fn check<L: Journal>(&mut self, log: &L, next: u64, is_idle: bool) -> Option<Fault> {
         if self.next.replace(next) != Some(next) || !is_idle {
             (self.asked, self.answer) = (JoinSet::new(), None);
             return None;

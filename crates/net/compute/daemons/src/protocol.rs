@@ -6,6 +6,7 @@
 
 use std::ops::Deref;
 
+use net_types::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -25,7 +26,7 @@ pub(crate) const SEEN: &str = "seen";
 pub(crate) const CONTROL: &str = "net.daemons";
 
 /// An answer.
-pub(crate) type Answer<T> = Result<T, DaemonsError>;
+pub(crate) type DaemonsResult<T> = Result<T, DaemonsError>;
 
 /// Why something with a daemon failed. Nodes send these errors to each other.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -75,18 +76,18 @@ pub(crate) struct Ensure {
 
 /// Look after a daemon, and answer once that differs from what is `known`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Attend {
+pub(crate) struct Assign {
     pub(crate) daemon: String,
     /// The incarnation whose host is believed to be gone.
     pub(crate) gone: Option<u64>,
     /// Whether the node is to keep the state ready beside the host.
     pub(crate) is_standby: bool,
-    pub(crate) known: Option<Doing>,
+    pub(crate) known: Option<Assignment>,
 }
 
-/// What a node has, for those that look for a place for a daemon.
+/// A node's resources, for the placement of daemons.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Room {
+pub(crate) struct NodeCapacity {
     /// Daemons that it looks after.
     pub(crate) daemons: u64,
     /// Replicas of the daemon's group among them.
@@ -143,12 +144,12 @@ impl Deref for DaemonName {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) daemon: DaemonName,
-    pub(crate) wish: Wish,
+    pub(crate) wish: OrderKind,
 }
 
 /// Something that an operator wants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Wish {
+pub(crate) enum OrderKind {
     Create(NewDaemon),
     Start,
     Stop,
@@ -202,13 +203,33 @@ pub struct DaemonInfo {
 
 /// What a node does for a daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Doing {
+pub(crate) struct Assignment {
     pub(crate) phase: String,
     pub(crate) reason: Option<String>,
 }
 
-impl From<&Local> for Doing {
+impl From<&Local> for Assignment {
     fn from(local: &Local) -> Self {
         Self { phase: local.phase.to_owned(), reason: local.reason.clone() }
+    }
+}
+
+impl From<DaemonsError> for Failure {
+    fn from(error: DaemonsError) -> Self {
+        let exit = match error {
+            DaemonsError::NotFound(_) => Exit::NotFound,
+            DaemonsError::Exists(_) => Exit::Exists,
+            DaemonsError::Denied(_) => Exit::Denied,
+            DaemonsError::Invalid(_) => Exit::Failed,
+            DaemonsError::Unavailable(_) => Exit::NotConnected,
+        };
+        let help = match error {
+            DaemonsError::NotFound(_) => ". List daemons with: net-mesh daemon ls",
+            DaemonsError::Exists(_) => {
+                ". Choose another name with --name, or replace its program with: net-mesh daemon update"
+            }
+            DaemonsError::Denied(_) | DaemonsError::Invalid(_) | DaemonsError::Unavailable(_) => "",
+        };
+        Self::new(exit, format!("{error}{help}"))
     }
 }

@@ -41,7 +41,7 @@ record! {
         pub is_running: bool,
         /// Node id of the node that is to take it over.
         pub target: Option<u64>,
-        /// The team of its creator, whose share of the room for blobs its states use; empty for none.
+        /// The team of its creator, whose share of the disks its states and new logs use; empty for none.
         pub team: String [MAX_TEXT_BYTES],
     }
 
@@ -106,7 +106,7 @@ record! {
 
 choice! {
     /// Something that is asked of a daemon.
-    pub enum Ask {
+    pub enum DaemonCommand {
         /// To run.
         Start {} = 1,
         /// To stop, and to keep its state.
@@ -204,7 +204,7 @@ choice! {
         /// Something is asked of the daemon.
         Asked {
             /// What.
-            ask: Ask,
+            ask: DaemonCommand,
         } = 8,
         /// A line for the operator.
         Noted {

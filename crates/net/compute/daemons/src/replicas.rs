@@ -11,14 +11,14 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use futures_util::stream::iter;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use net_reconcile::Begun;
+use net_reconcile::ActionGuard;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::group::{MAX_REPLICAS, Part, replica, share};
 use crate::history::History;
-use crate::operator::{self, ask, look};
-use crate::record::{Ask, Group, Spec};
+use crate::operator::{self, ask, read_history};
+use crate::record::{DaemonCommand, Group, Spec};
 use crate::supervisor::Mesh;
 use crate::world::Fault;
 
@@ -31,13 +31,13 @@ const RETRY: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// What the other replicas were told last.
-type Told = (Spec, u32, u32, u64);
+type SentConfig = (Spec, u32, u32, u64);
 
 /// An attempt that is under way. It ends when this is dropped.
 struct Attempt {
-    told: Told,
+    told: SentConfig,
     work: JoinHandle<Result<(), Fault>>,
-    begun: Begun,
+    begun: ActionGuard,
 }
 
 impl Drop for Attempt {
@@ -49,7 +49,7 @@ impl Drop for Attempt {
 /// The progress of aligning a group with its first replica.
 #[derive(Default)]
 pub(crate) struct State {
-    told: Option<Told>,
+    told: Option<SentConfig>,
     attempt: Option<Attempt>,
     retry_at: Option<Instant>,
 }
@@ -106,7 +106,7 @@ impl State {
 
 /// The history of a replica, if there is one.
 async fn find<M: Mesh>(mesh: &M, name: &str) -> Result<Option<History>, Fault> {
-    match look(mesh, name).await {
+    match read_history(mesh, name).await {
         Ok(history) => Ok(Some(history).filter(|history| history.spec.is_some())),
         Err(Fault::Missing) => Ok(None),
         Err(fault) => Err(fault),
@@ -190,33 +190,35 @@ async fn follow<M: Mesh>(
 ) -> Result<(), Fault> {
     let own = found.spec.as_ref().ok_or(Fault::Missing)?;
     if own.program != spec.program {
-        ask(mesh, name, Ask::Program { program: spec.program.clone() }).await?;
+        ask(mesh, name, DaemonCommand::Program { program: spec.program.clone() }).await?;
     }
     let (replicas, standbys) = (group.replicas, group.standbys);
     if (found.group.replicas, found.group.standbys) != (replicas, standbys) {
-        ask(mesh, name, Ask::Scale { replicas, standbys }).await?;
+        ask(mesh, name, DaemonCommand::Scale { replicas, standbys }).await?;
     }
     let is_over = found.group.is_over && index >= replicas;
     match (own.is_running, spec.is_running) {
-        (false, true) if !is_over && !found.needs_person() => ask(mesh, name, Ask::Start {}).await,
-        (true, false) => ask(mesh, name, Ask::Stop {}).await,
+        (false, true) if !is_over && !found.needs_person() => {
+            ask(mesh, name, DaemonCommand::Start {}).await
+        }
+        (true, false) => ask(mesh, name, DaemonCommand::Stop {}).await,
         _ => Ok(()),
     }
 }
 
 async fn begin_hold<M: Mesh>(mesh: &M, name: &str, part: &Group, change: u64) -> Result<(), Fault> {
     match part.applied < change && part.held < Some(change) {
-        true => ask(mesh, name, Ask::Hold { change }).await,
+        true => ask(mesh, name, DaemonCommand::Hold { change }).await,
         false => Ok(()),
     }
 }
 
 /// Has a replica stop where it is, unless it has the shares of the change. Returns its part.
 async fn hold<M: Mesh>(mesh: &M, name: &str, change: u64) -> Result<Part, Fault> {
-    let found = look(mesh, name).await?.group;
+    let found = read_history(mesh, name).await?.group;
     begin_hold(mesh, name, &found, change).await?;
     loop {
-        let part = Part::from(look(mesh, name).await?);
+        let part = Part::from(read_history(mesh, name).await?);
         let found = &part.group;
         // One that has ended has handled all of its events.
         let is_held = found.held == Some(change) && (found.is_over || !found.held_at.is_empty());
@@ -251,9 +253,9 @@ async fn change<M: Mesh>(
         "the number of replicas changed too often. Their hosts have to save their states first";
     let too_many = || Fault::Passing(text.to_owned());
     let shares = share(&parts, group.replicas, change).ok_or_else(too_many)?;
-    step(name, ask(mesh, name, Ask::Share { change, shares })).await?;
+    step(name, ask(mesh, name, DaemonCommand::Share { change, shares })).await?;
     // Another node may have been quicker, or there is a later change.
-    let first = Part::from(step(name, look(mesh, name)).await?);
+    let first = Part::from(step(name, read_history(mesh, name)).await?);
     if first.group.applied != change {
         return Err(Fault::Passing("there is a later change".to_owned()));
     }
@@ -262,7 +264,7 @@ async fn change<M: Mesh>(
     for (some, parts) in others.chunks(AT_ONCE).zip(parts[1..].chunks(AT_ONCE)) {
         let told = some.iter().zip(parts).map(|(other, part)| {
             let share = (part.group.applied < change)
-                .then(|| Ask::Share { change, shares: shares.clone() });
+                .then(|| DaemonCommand::Share { change, shares: shares.clone() });
             step(other, release(mesh, other, share))
         });
         try_join_all(told).await?;
@@ -271,14 +273,14 @@ async fn change<M: Mesh>(
 }
 
 /// Lets a replica continue, with new shares unless it has them.
-async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<Ask>) -> Result<(), Fault> {
+async fn release<M: Mesh>(mesh: &M, name: &str, share: Option<DaemonCommand>) -> Result<(), Fault> {
     if let Some(share) = share {
         ask(mesh, name, share).await?;
     }
-    let found = look(mesh, name).await?;
+    let found = read_history(mesh, name).await?;
     match !found.is_wanted() && !found.group.is_over && !found.needs_person() {
         // It has events from before a change that came soon after another one.
-        true => ask(mesh, name, Ask::Start {}).await,
+        true => ask(mesh, name, DaemonCommand::Start {}).await,
         false => Ok(()),
     }
 }

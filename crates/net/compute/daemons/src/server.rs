@@ -22,12 +22,12 @@ use crate::leave::{drain, remaining, room};
 use crate::node::{Factory, NodeWorld, native};
 use crate::orders::{check_freeze, exists, grant, remove};
 use crate::protocol::{
-    Answer, Attend, CONTROL, DaemonInfo, DaemonName, DaemonsError, Doing, Ensure, GROUPS, HOSTS,
-    Order, SEEN, TAKES,
+    Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Ensure,
+    GROUPS, HOSTS, Order, SEEN, TAKES,
 };
 use crate::show::{list, show};
 use crate::supervisor::{Seen, Supervisor};
-use crate::{Admission, Want};
+use crate::{Admission, Intent};
 
 /// Time for daemons to leave a node that stops.
 pub(crate) const LEAVE: Duration = Duration::from_secs(5);
@@ -129,7 +129,7 @@ impl DaemonHost {
 }
 
 /// Tells the mesh that this node takes daemons.
-fn offer(world: &NodeWorld) -> Answer<Served> {
+fn offer(world: &NodeWorld) -> DaemonsResult<Served> {
     let takes = async |_: CallContext, (): ()| Ok::<bool, RpcFailure>(true);
     let mut service = world.node.service(HOSTS).unary(GROUPS, takes);
     if net_wasm::is_available() {
@@ -142,7 +142,7 @@ fn offer(world: &NodeWorld) -> Answer<Served> {
 }
 
 /// Checks the caller of a request.
-type Check<Q> = fn(&NodeWorld, NodeId, &Q) -> Answer<()>;
+type Check<Q> = fn(&NodeWorld, NodeId, &Q) -> DaemonsResult<()>;
 
 /// Adds a method for callers that pass a check.
 fn on<Q, A, F>(
@@ -154,7 +154,7 @@ fn on<Q, A, F>(
 where
     Q: DeserializeOwned + Send + 'static,
     A: Serialize + Send + 'static,
-    F: Future<Output = Answer<A>> + Send + 'static,
+    F: Future<Output = DaemonsResult<A>> + Send + 'static,
 {
     let world = world.clone();
     service.unary(method, move |context: CallContext, request: Q| {
@@ -165,7 +165,7 @@ where
                 Ok(work) => work.await,
                 Err(error) => Err(error),
             };
-            Ok::<Answer<A>, RpcFailure>(answer)
+            Ok::<DaemonsResult<A>, RpcFailure>(answer)
         }
     })
 }
@@ -176,13 +176,13 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         let hosts = world.hosts.get().ok_or_else(closed)?;
         usable(hosts.ensure(&ensure.daemon, ensure.gone, false).ok_or_else(closed)?).map(drop)
     });
-    let service = on(service, world, ("attend", of_hosts), async |world, _, attend: Attend| {
-        let Attend { daemon, gone, is_standby, known } = attend;
+    let service = on(service, world, ("attend", of_hosts), async |world, _, attend: Assign| {
+        let Assign { daemon, gone, is_standby, known } = attend;
         let hosts = world.hosts.get().ok_or_else(closed)?;
         hosts.ensure(&daemon, gone, is_standby).ok_or_else(closed)?;
         let ended = || DaemonsError::Unavailable("the node does nothing for it".to_owned());
         let local = usable(hosts.changed(&daemon, known.as_ref()).await.ok_or_else(ended)?)?;
-        Ok(Doing::from(&local))
+        Ok(Assignment::from(&local))
     });
     let service = on(service, world, ("room", of_hosts), async |world, _, daemon: String| {
         Ok(world.hosts.get().map(|hosts| room(hosts, &daemon)).unwrap_or_default())
@@ -194,7 +194,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
     });
     let service = on(service, world, ("doing", of_hosts), async |world, _, daemon: String| {
         let doing = world.hosts.get().and_then(|hosts| hosts.list().remove(&daemon));
-        Ok(doing.map(|local| Doing { phase: local.phase.to_owned(), reason: local.reason }))
+        Ok(doing.map(|local| Assignment { phase: local.phase.to_owned(), reason: local.reason }))
     });
     let service = on(service, world, ("wish", of_order), async |world, caller, order: Order| {
         grant(&world, caller, &order).await
@@ -209,7 +209,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         async move {
             let mut daemons = list(&world).await.map_err(DaemonsError::from);
             if let Ok(daemons) = &mut daemons {
-                let may = |name: &str| world.check(context.peer, Want::Daemon(name)).is_ok();
+                let may = |name: &str| world.check(context.peer, Intent::Daemon(name)).is_ok();
                 daemons.retain(|daemon| may(&daemon.name));
             }
             Ok::<_, RpcFailure>(daemons)
@@ -245,7 +245,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
 }
 
 /// Refuses a daemon that cannot run here: another node may be able to run it.
-fn usable(local: Local) -> Answer<Local> {
+fn usable(local: Local) -> DaemonsResult<Local> {
     match local.phase {
         "failed" => Err(DaemonsError::Unavailable(local.reason.unwrap_or_default())),
         _ => Ok(local),

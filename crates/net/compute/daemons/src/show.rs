@@ -7,8 +7,8 @@ use crate::chain::Chain;
 use crate::history::History;
 use crate::journal;
 use crate::node::NodeWorld;
-use crate::operator::look;
-use crate::protocol::{Answer, DaemonInfo, DaemonsError, Doing, NewDaemon, SEEN};
+use crate::operator::read_history;
+use crate::protocol::{Assignment, DaemonInfo, DaemonsError, DaemonsResult, NewDaemon, SEEN};
 use crate::record::Spec;
 use crate::world::{Fault, World};
 
@@ -45,7 +45,7 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
 }
 
 /// What a node does for a daemon.
-async fn doing(world: &NodeWorld, node: u64, daemon: &str) -> Answer<Option<Doing>> {
+async fn doing(world: &NodeWorld, node: u64, daemon: &str) -> DaemonsResult<Option<Assignment>> {
     world.call(node, "doing", &daemon.to_owned()).await
 }
 
@@ -56,8 +56,8 @@ async fn seen(world: &NodeWorld, daemon: &str) -> Option<DaemonInfo> {
 }
 
 /// How a daemon is now.
-pub(crate) async fn show(world: &NodeWorld, daemon: &str) -> Answer<DaemonInfo> {
-    let history = look(world, daemon).await?;
+pub(crate) async fn show(world: &NodeWorld, daemon: &str) -> DaemonsResult<DaemonInfo> {
+    let history = read_history(world, daemon).await?;
     let spec = history.spec.as_ref().ok_or_else(|| DaemonsError::NotFound(daemon.to_owned()))?;
     let is_starting = spec.is_running && history.host.is_none();
     let seen = match is_starting || history.group.standbys > 0 {

@@ -17,8 +17,8 @@ use net_types::lock;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::care::Care;
-use crate::protocol::{Attend, DaemonInfo, Doing};
+use crate::controller::Controller;
+use crate::protocol::{Assign, Assignment, DaemonInfo};
 use crate::record::{Group, Spec};
 use crate::world::{Fault, World};
 
@@ -44,8 +44,8 @@ pub(crate) trait Mesh: World {
     fn attend(
         &self,
         node: u64,
-        attend: Attend,
-    ) -> impl Future<Output = Result<Doing, Fault>> + Send + 'static;
+        attend: Assign,
+    ) -> impl Future<Output = Result<Assignment, Fault>> + Send + 'static;
 
     /// Whether a node gives signs of life, as far as this one knows.
     fn hears(&self, node: u64) -> bool;
@@ -94,7 +94,7 @@ impl<M: Mesh> Supervisor<M> {
 
 impl<M: Mesh> Task for Supervisor<M> {
     /// Begins to care for the daemons whose histories this node leads now, as soon as that changes.
-    async fn look(&mut self) -> Duration {
+    async fn reconcile(&mut self) -> Duration {
         let (answer, led) = self.mesh.led(self.known).await;
         self.known = Some(answer);
         self.watched.retain(|name, _| led.contains(name));
@@ -103,17 +103,17 @@ impl<M: Mesh> Task for Supervisor<M> {
             let (mesh, seen) = (self.mesh.clone(), self.seen.clone());
             self.watched
                 .entry(name.clone())
-                .or_insert_with(|| Watched(tokio::spawn(care(mesh, name, seen))));
+                .or_insert_with(|| Watched(tokio::spawn(controller(mesh, name, seen))));
         }
         Duration::ZERO
     }
 }
 
 /// Cares for one daemon until this node does not lead its history any more.
-async fn care<M: Mesh>(mesh: M, name: String, seen: Seen) {
+async fn controller<M: Mesh>(mesh: M, name: String, seen: Seen) {
     loop {
-        let done = match Care::open(&mesh, &name, &seen).await {
-            Ok(mut care) => care.run().await,
+        let done = match Controller::open(&mesh, &name, &seen).await {
+            Ok(mut controller) => controller.run().await,
             Err(fault) => Err(fault),
         };
         if let Err(fault) = done {

@@ -100,8 +100,8 @@ pub(crate) trait World: Clone + Send + Sync + 'static {
     /// A log that exists.
     fn open(&self, name: &str) -> impl Future<Output = Result<Self::Log, Fault>> + Send;
 
-    /// A log, which is created if there is none.
-    fn log(&self, name: &str) -> impl Future<Output = Result<Self::Log, Fault>> + Send;
+    /// A log, which is created for a team if there is none.
+    fn log(&self, name: &str, team: &str) -> impl Future<Output = Result<Self::Log, Fault>> + Send;
 
     /// Appends events to a log if it ends at `at`, or does nothing if any node has done
     /// so with this id before.

@@ -18,7 +18,7 @@ use net_daemons::{DaemonHost, DaemonInfo};
 use net_disk::{Disk, FsDisk};
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, ServeError, Served, Status};
 use net_reconcile::{Action, Conditions, Outcome, Reconciler, Service};
-use net_redex::Led;
+use net_redex::LedLog;
 use serde::{Deserialize, Serialize};
 
 use self::gather::Gather;
@@ -128,9 +128,9 @@ pub struct Activity {
     pub actions: Vec<ActionRow>,
     /// What is wrong with its logs and its disk.
     pub faults: Vec<String>,
-    /// Bytes of its disk, and those that are free.
+    /// The size of its disk.
     pub disk_bytes: u64,
-    /// See there.
+    /// Free space on its disk.
     pub free_bytes: u64,
     /// `cordoned` or `maintenance`, if an operator wants that.
     pub service: Option<String>,
@@ -184,7 +184,7 @@ pub async fn of_node(mesh: &MeshNode, node: NodeId) -> Result<Activity, net_node
 
 /// The parts of a node that are looked at. They may stop before this is dropped.
 pub(crate) struct Parts {
-    pub(crate) led: Box<dyn Fn() -> Vec<Led> + Send + Sync>,
+    pub(crate) led: Box<dyn Fn() -> Vec<LedLog> + Send + Sync>,
     pub(crate) faults: Box<dyn Fn() -> Vec<String> + Send + Sync>,
     pub(crate) daemons: Arc<Mutex<Weak<DaemonHost>>>,
     pub(crate) reconciler: Reconciler,
@@ -252,14 +252,14 @@ impl From<&DaemonInfo> for DaemonRow {
 
 impl DaemonRow {
     /// Whether it does what its users want.
-    pub fn is_fine(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         // A daemon that its host has stopped has a reason.
         self.phase == "running" || (self.phase == "stopped" && self.reason.is_none())
     }
 }
 
-impl From<&Led> for LogRow {
-    fn from(log: &Led) -> Self {
+impl From<&LedLog> for LogRow {
+    fn from(log: &LedLog) -> Self {
         Self {
             name: short(&log.manifest.name),
             id: log.manifest.id.clone(),
@@ -275,7 +275,7 @@ impl From<&Led> for LogRow {
 
 impl LogRow {
     /// Whether all replicas answer, and nothing is wrong.
-    pub fn is_fine(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.fault.is_none() && self.in_contact >= self.members.len() as u64
     }
 }
@@ -328,9 +328,9 @@ impl Activity {
 
 impl Parts {
     /// What the node is responsible for, without its daemons. Takes a few microseconds for each log.
-    fn look(&self, own: NodeId) -> Activity {
+    fn inspect(&self, own: NodeId) -> Activity {
         let mut logs: Vec<LogRow> = (self.led)().iter().map(LogRow::from).collect();
-        logs.sort_by(|a, b| (a.is_fine(), &a.name).cmp(&(b.is_fine(), &b.name)));
+        logs.sort_by(|a, b| (a.is_healthy(), &a.name).cmp(&(b.is_healthy(), &b.name)));
         let (actions, faults) = (self.reconciler.actions(), (self.faults)());
         let disk = FsDisk::existing(&self.folder).and_then(|disk| disk.usage()).ok();
         let mut activity = Activity {

@@ -12,6 +12,7 @@
 //! Invariant: a part stops before the parts that it uses.
 
 pub mod activity;
+mod failure;
 pub mod machine;
 pub mod questions;
 mod remains;
@@ -25,7 +26,7 @@ pub use net_daemons::run_compiler;
 use net_daemons::{DaemonHost, DaemonsError, Factory};
 use net_node::{MeshNode, NodeId, ServeError, ServeHandle, Served};
 use net_operators::Operators;
-pub use net_operators::Remains;
+pub use net_operators::RemainingWork;
 use net_reconcile::Reconciler;
 use net_redex::{Audit, LogsError, Storage, claim_new_mesh, mark_new_mesh};
 use net_types::lock;
@@ -43,7 +44,7 @@ pub struct HostOptions {
     /// The file with the mesh secret, if there is one. The first node of a new mesh begins its list of logs.
     pub secret: Option<PathBuf>,
     /// Names what else the node has to give away before a maintenance can begin.
-    pub remains: Option<Remains>,
+    pub remains: Option<RemainingWork>,
 }
 
 /// Why a node cannot store or run something.

@@ -139,7 +139,7 @@ pub struct Running {
 
 /// The content of a run file.
 #[derive(Serialize, Deserialize)]
-struct Place {
+struct RunRecord {
     identity: String,
     addr: SocketAddr,
 }
@@ -168,7 +168,7 @@ impl RunFile {
         // A socket that listens everywhere is reached on loopback, and then over IPv4 as well.
         let ip = if addr.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { addr.ip() };
         let addr = SocketAddr::new(IpAddr::to_canonical(&ip), addr.port());
-        let written = serde_json::to_vec(&Place { identity: identity.to_string(), addr })
+        let written = serde_json::to_vec(&RunRecord { identity: identity.to_string(), addr })
             .map_err(io::Error::from)
             .and_then(|text| self.claim.0.set_len(0).and_then(|()| self.claim.0.write_all(&text)));
         written.map_err(unusable(&self.path))
@@ -337,7 +337,7 @@ fn read_running(path: &Path) -> Option<Running> {
     if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return None;
     }
-    let Place { identity, addr } = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
+    let RunRecord { identity, addr } = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
     Some(Running { name, identity: identity.parse().ok()?, addr })
 }
 

@@ -24,7 +24,7 @@ const MAX_MACHINES: usize = 10_000;
 /// What can be asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Question {
+pub enum Query {
     /// The node's identity, address and version.
     Status,
     /// What is wrong with the node.
@@ -53,11 +53,11 @@ pub enum Question {
 /// Answers questions until the handle is dropped.
 ///
 /// `may_ask` decides which nodes get answers. `own` answers what only the program knows, such as
-/// [`Question::Status`]; `None` if it has no answer.
+/// [`Query::Status`]; `None` if it has no answer.
 pub fn serve(
     node: &MeshNode,
     may_ask: impl Fn(NodeId) -> bool + Send + Sync + 'static,
-    own: impl Fn(&Question, NodeId) -> Option<Value> + Send + Sync + 'static,
+    own: impl Fn(&Query, NodeId) -> Option<Value> + Send + Sync + 'static,
 ) -> Result<ServeHandle, ServeError> {
     let (asked, own) = (node.clone(), Arc::new(own));
     // One question at a time, and none of them in the turn of the node.
@@ -73,7 +73,7 @@ pub fn serve(
             let turn = turn.lock_owned().await;
             let answer = tokio::task::spawn_blocking(move || {
                 let _turn = turn;
-                let question = serde_json::from_slice::<Question>(&body);
+                let question = serde_json::from_slice::<Query>(&body);
                 let question =
                     question.map_err(|error| bad(&format!("not a question: {error}")))?;
                 let answer = answer(&asked, &question).or_else(|| own(&question, context.peer));
@@ -91,22 +91,20 @@ fn bad(text: &str) -> RpcFailure {
 }
 
 /// What every node can answer.
-fn answer(node: &MeshNode, question: &Question) -> Option<Value> {
+fn answer(node: &MeshNode, question: &Query) -> Option<Value> {
     match question {
-        Question::Routes => {
+        Query::Routes => {
             let members = node.members().into_iter().filter(|(_, member)| member.hops > 0);
             Some(members.map(|(id, member)| route(id, &member)).collect())
         }
-        Question::Members => Some(node.members().iter().map(member).collect()),
-        Question::Machines => {
+        Query::Members => Some(node.members().iter().map(member).collect()),
+        Query::Machines => {
             let machines = node.machines().into_iter().take(MAX_MACHINES);
             Some(machines.map(|(id, name)| (id.to_string(), name)).collect())
         }
-        Question::Publishers => {
-            Some(node.publishing_nodes().iter().map(NodeId::to_string).collect())
-        }
-        Question::Offers { only, from } => Some(offers(node, only.as_deref(), from)),
-        Question::Status | Question::Health | Question::Peers | Question::ReadTags => None,
+        Query::Publishers => Some(node.publishing_nodes().iter().map(NodeId::to_string).collect()),
+        Query::Offers { only, from } => Some(offers(node, only.as_deref(), from)),
+        Query::Status | Query::Health | Query::Peers | Query::ReadTags => None,
     }
 }
 

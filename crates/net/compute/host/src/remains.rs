@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use net_daemons::DaemonHost;
-use net_operators::Remains;
+use net_operators::RemainingWork;
 use net_redex::Storage;
 
 /// Names the daemons of a node and the logs that it leads, beside `others`, for its report.
-pub(crate) fn of(logs: &Storage, daemons: &Arc<DaemonHost>, others: Option<Remains>) -> Remains {
+pub(crate) fn of(
+    logs: &Storage,
+    daemons: &Arc<DaemonHost>,
+    others: Option<RemainingWork>,
+) -> RemainingWork {
     let (logs, daemons) = (logs.undelivered(), Arc::downgrade(daemons));
     let logs = Arc::new(logs);
     Arc::new(move || {

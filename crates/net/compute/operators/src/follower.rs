@@ -16,10 +16,10 @@ use net_types::UnixMillis;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::board::PAUSES;
+use crate::active::ActiveCommands;
 use crate::limits::START_READ_TIME;
 use crate::record::MeshKey;
-use crate::standing::Standing;
+use crate::shared::PAUSES;
 use crate::state::Admin;
 
 /// Time between two questions for the list of logs, while the node starts.
@@ -39,7 +39,7 @@ pub(crate) struct Follower {
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     pub(crate) due: watch::Sender<Option<UnixMillis>>,
     /// What the node obeys.
-    pub(crate) standing: watch::Sender<Standing>,
+    pub(crate) standing: watch::Sender<ActiveCommands>,
 }
 
 /// The sequence number after the last event, once the log has a leader.
@@ -56,7 +56,7 @@ async fn end_of(log: &Log) -> u64 {
 impl Follower {
     /// Obeys what the node knew when it stopped.
     pub(crate) fn remember(&self, file: &Path) {
-        match Standing::load(file) {
+        match ActiveCommands::load(file) {
             Ok(standing) => self.publish(standing),
             Err(error) => {
                 tracing::warn!(target: "net::operators", ?file, %error, "cannot read the last commands of operators");
@@ -65,7 +65,7 @@ impl Follower {
     }
 
     /// Saves each change of what the node obeys, and ends commands whose time is over.
-    pub(crate) async fn keep(self, file: PathBuf, mut changes: watch::Receiver<Standing>) {
+    pub(crate) async fn keep(self, file: PathBuf, mut changes: watch::Receiver<ActiveCommands>) {
         loop {
             if timeout(self.obey(), changes.changed()).await.is_err() {
                 continue;
@@ -82,7 +82,7 @@ impl Follower {
     pub(crate) async fn follow(self, paused: Paused) {
         let has_log = timeout(START_READ_TIME, self.has_log()).await.ok();
         if has_log == Some(false) {
-            self.publish(Standing::default());
+            self.publish(ActiveCommands::default());
         }
         let mut paused = (has_log == Some(true)).then_some(paused);
         let mut is_late = has_log.is_none();
@@ -123,7 +123,7 @@ impl Follower {
             // Without a leader, the longest part of the log that the node has ever read counts.
             let is_read = end.map_or_else(|| is_late && next > self.known(log), |end| next >= end);
             if is_read {
-                self.publish(Standing { log: log.id().to_owned(), next, ..admin.standing() });
+                self.publish(ActiveCommands { log: log.id().to_owned(), next, ..admin.standing() });
             }
             paused.take_if(|_| is_read || is_late);
             tokio::select! {
@@ -158,7 +158,7 @@ impl Follower {
         if standing.log == log.id() { standing.next } else { 0 }
     }
 
-    fn publish(&self, new: Standing) {
+    fn publish(&self, new: ActiveCommands) {
         self.standing.send_if_modified(|known| std::mem::replace(known, new) != *known);
         self.obey();
     }

@@ -9,19 +9,19 @@
 //! nothing for it after its start. No node asks another one whether a command holds: each checks the signatures
 //! itself.
 
-mod board;
+mod active;
 mod client;
 mod follower;
 pub mod limits;
 mod record;
-mod standing;
+mod shared;
 mod state;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
-pub use board::{Operators, Remains};
 pub use client::{AdminLog, Notes};
 pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
+pub use shared::{Operators, RemainingWork};
 pub use state::{Admin, Maintenance, Waiting};
 pub use verdict::{Applied, Author, Refusal, Verdict};

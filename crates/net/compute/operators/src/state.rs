@@ -22,12 +22,12 @@ use net_crypto::check_entity_id;
 use net_reconcile::{Conditions, Freeze};
 use net_types::{EntityId, NodeId, UnixMillis};
 
+use crate::active::{ActiveCommands, ActiveFreeze, ActiveMaintenance, LostKey};
 use crate::limits::{
     LOST_KEY_TIME, MAX_FREEZE, MAX_MAINTENANCE, MAX_NODES_APART, MAX_OPERATOR_NAME_BYTES,
     MAX_OPERATORS, MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
 };
 use crate::record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
-use crate::standing::{LostKey, Standing, StandingFreeze, StandingMaintenance};
 use crate::verdict::{Applied, Author, Refusal, Verdict};
 
 /// Time for which an entry is remembered: as long as its copies are fresh, by any clock.
@@ -137,22 +137,21 @@ impl Admin {
     }
 
     /// The commands that are in force, without their place in the log.
-    pub(crate) fn standing(&self) -> Standing {
-        let freeze =
-            |Freeze { reason, by, until }| StandingFreeze { reason, by, until_ms: until.0 };
-        let maintenance = |(node, it): (&NodeId, &Maintenance)| StandingMaintenance {
+    pub(crate) fn standing(&self) -> ActiveCommands {
+        let freeze = |Freeze { reason, by, until }| ActiveFreeze { reason, by, until_ms: until.0 };
+        let maintenance = |(node, it): (&NodeId, &Maintenance)| ActiveMaintenance {
             node: *node,
             until_ms: it.until.0,
             report_ms: it.remaining.is_none().then_some(it.drained_by.0),
         };
         let lost =
             |(name, at): (&String, &UnixMillis)| LostKey { name: name.clone(), until_ms: at.0 };
-        Standing {
+        ActiveCommands {
             freeze: self.freeze.clone().map(freeze),
             cordons: self.cordons.iter().copied().collect(),
             maintenances: self.maintenances.iter().map(maintenance).collect(),
             lost: self.lost.iter().map(lost).collect(),
-            ..Standing::default()
+            ..ActiveCommands::default()
         }
     }
 

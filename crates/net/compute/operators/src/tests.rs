@@ -9,11 +9,11 @@ use net_types::{NodeId, UnixMillis};
 use net_wire::schema::Wire;
 use proptest::prelude::*;
 
+use crate::active::ActiveCommands;
 use crate::limits::{
     COMMAND_FRESHNESS, LOST_KEY_TIME, MAX_FREEZE, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
 };
 use crate::record::{Command, EntryId, MeshKey, Remaining, Statement};
-use crate::standing::Standing;
 use crate::state::Admin;
 use crate::verdict::{Applied, Author, Refusal, Verdict};
 
@@ -329,12 +329,12 @@ fn what_a_node_remembers_is_pinned() {
     for command in [freeze, Command::Cordon { node: 3 }, enter, lose] {
         assert!(done(&world.says(1, command)));
     }
-    let standing = Standing { log: "f".to_owned(), next: 2, ..world.admin.standing() };
+    let standing = ActiveCommands { log: "f".to_owned(), next: 2, ..world.admin.standing() };
     assert_eq!(
         data_encoding::HEXLOWER.encode(&standing.to_bytes()),
         "0166020101610131050103010406010701013180b89929"
     );
-    assert_eq!(Standing::from_newer(standing.to_bytes()).unwrap(), standing);
+    assert_eq!(ActiveCommands::from_newer(standing.to_bytes()).unwrap(), standing);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub struct Applied {
     pub verdict: Verdict,
 }
 
-/// Who has signed an entry.
+/// The signer of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Author {
     /// An operator, by name.

@@ -18,12 +18,13 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use net_disk::DiskUsage;
 use rand_core::{OsRng, RngCore};
 use wasmtime::Engine;
 
 use crate::WasmError;
 use crate::engine::Code;
-use crate::limits::{MAX_WASM_CACHE_BYTES, MAX_WASM_CACHED_MODULES};
+use crate::limits::{MAX_WASM_CACHE_BYTES, MAX_WASM_CACHED_MODULES, WASM_CACHE_DISK_PARTS};
 
 #[cfg(test)]
 mod tests;
@@ -94,10 +95,12 @@ impl Cache {
             }
         }
         files.sort_unstable();
-        let mut bytes = 0;
+        let disk = DiskUsage::of(&self.folder)?;
+        let (mut bytes, most) =
+            (0, MAX_WASM_CACHE_BYTES.min(disk.total_bytes / WASM_CACHE_DISK_PARTS));
         for (newer, (_, len, path)) in files.iter().rev().enumerate() {
             bytes += len;
-            if newer >= MAX_WASM_CACHED_MODULES || bytes > MAX_WASM_CACHE_BYTES {
+            if newer >= MAX_WASM_CACHED_MODULES || bytes > most {
                 fs::remove_file(path)?;
             }
         }

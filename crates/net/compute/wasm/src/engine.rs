@@ -15,7 +15,7 @@ use wasmtime::{Config, EngineWeak, InstanceAllocationStrategy, PoolingAllocation
 use crate::cache::Cache;
 use crate::compiler::compile;
 use crate::limits::{MAX_WASM_REJECTED_MODULES, WASM_REJECTION_TIME, WASM_TICK};
-use crate::turns::Turn;
+use crate::turns::CompilerPermit;
 use crate::{CompilerOptions, EngineOptions, Module, WasmError};
 
 /// Compiles modules and runs them. A process needs one; copies are cheap and share everything.
@@ -54,7 +54,7 @@ impl Engine {
         if let Some(module) = self.known(bytes)? {
             return Ok(module);
         }
-        let _turn = Turn::wait(owner, is_cancelled)?;
+        let _turn = CompilerPermit::wait(owner, is_cancelled)?;
         // An earlier turn may have had the same module.
         if let Some(module) = self.known(bytes)? {
             return Ok(module);

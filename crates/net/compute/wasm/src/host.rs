@@ -25,7 +25,7 @@ pub trait Host: Send + Sync + 'static {
     }
 }
 
-/// How important a message is.
+/// The severity of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Something failed; 1 in a module.

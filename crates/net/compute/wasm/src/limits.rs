@@ -21,6 +21,8 @@ pub const WASM_LOGS_PER_SEC: u32 = 100;
 pub const MAX_WASM_CACHED_MODULES: usize = 256;
 /// Bytes of all files of a cache.
 pub const MAX_WASM_CACHE_BYTES: u64 = 2 << 30;
+/// On a small disk, a cache takes at most one of so many parts: any team with daemons can fill it.
+pub const WASM_CACHE_DISK_PARTS: u64 = 50;
 /// Modules that a process compiles at one time. Each takes a core, and up to [`WASM_COMPILE_MEMORY_BYTES`].
 pub const MAX_WASM_COMPILERS: usize = 2;
 /// Modules that are compiled or wait for it. Each holds a thread and its own bytes. More are refused.

@@ -15,14 +15,14 @@ mod tests;
 static LINE: Mutex<Line> = Mutex::new(Line::new());
 static HAS_CHANGED: Condvar = Condvar::new();
 
-struct Place {
+struct Waiter {
     number: u64,
     owner: String,
     has_turn: bool,
 }
 
 struct Line {
-    places: Vec<Place>,
+    places: Vec<Waiter>,
     last_number: u64,
 }
 
@@ -38,7 +38,7 @@ impl Line {
             return None;
         }
         self.last_number += 1;
-        self.places.push(Place { number: self.last_number, owner: owner.into(), has_turn: false });
+        self.places.push(Waiter { number: self.last_number, owner: owner.into(), has_turn: false });
         self.advance();
         Some(self.last_number)
     }
@@ -73,9 +73,9 @@ fn line() -> MutexGuard<'static, Line> {
 }
 
 /// The right to run a compiler, until it is dropped.
-pub(crate) struct Turn(u64);
+pub(crate) struct CompilerPermit(u64);
 
-impl Turn {
+impl CompilerPermit {
     /// Blocks until it is the owner's turn.
     pub(crate) fn wait(owner: &str, is_cancelled: &dyn Fn() -> bool) -> Result<Self, WasmError> {
         let full = || WasmError::Machine("too many modules wait for the compiler".into());
@@ -91,7 +91,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for CompilerPermit {
     fn drop(&mut self) {
         line().leave(self.0);
         HAS_CHANGED.notify_all();

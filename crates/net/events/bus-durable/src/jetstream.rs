@@ -24,7 +24,7 @@ use async_nats::{ConnectOptions, Event};
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use net_bus::limits::BUS_ADAPTER_TIMEOUT;
-use net_bus::{Ack, Adapter, AdapterError, Batch, Doing, Page, Position, ReadError};
+use net_bus::{Ack, Adapter, AdapterError, AdapterFuture, Batch, Page, Position, ReadError};
 use net_types::lock;
 use tokio::sync::Notify;
 
@@ -409,15 +409,15 @@ impl Adapter for JetStreamAdapter {
         }
     }
 
-    fn init(&self) -> Doing<'_, Result<u16, AdapterError>> {
+    fn init(&self) -> AdapterFuture<'_, Result<u16, AdapterError>> {
         Box::pin(self.connect())
     }
 
-    fn resume(&self, shard: u16) -> Doing<'_, Result<u64, AdapterError>> {
+    fn resume(&self, shard: u16) -> AdapterFuture<'_, Result<u64, AdapterError>> {
         Box::pin(self.end(shard))
     }
 
-    fn on_batch(&self, batch: Batch) -> Doing<'_, Result<(), AdapterError>> {
+    fn on_batch(&self, batch: Batch) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async {
             let cut = self.cut.notified();
             if self.context()?.client().connection_state() != State::Connected {
@@ -435,16 +435,16 @@ impl Adapter for JetStreamAdapter {
         shard: u16,
         from: Option<Position>,
         limit: usize,
-    ) -> Doing<'_, Result<Page, ReadError>> {
+    ) -> AdapterFuture<'_, Result<Page, ReadError>> {
         Box::pin(self.read(shard, from, limit))
     }
 
-    fn flush(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn flush(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         // What is acknowledged is as safe as it gets.
         Box::pin(async { self.known.save() })
     }
 
-    fn is_healthy(&self) -> Doing<'_, bool> {
+    fn is_healthy(&self) -> AdapterFuture<'_, bool> {
         Box::pin(async {
             let Ok(context) = self.context() else { return false };
             context.client().connection_state() == State::Connected
@@ -452,7 +452,7 @@ impl Adapter for JetStreamAdapter {
         })
     }
 
-    fn shutdown(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn shutdown(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async {
             let context = lock(&self.context).take();
             if let Some(context) = context {

@@ -14,7 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use net_bus::limits::{BUS_ADAPTER_TIMEOUT, MAX_BUS_SHARDS};
-use net_bus::{Ack, Adapter, AdapterError, Batch, Doing, Page, Position, ReadError, Stored};
+use net_bus::{
+    Ack, Adapter, AdapterError, AdapterFuture, Batch, Page, Position, ReadError, Stored,
+};
 use net_types::lock;
 use redis::aio::MultiplexedConnection;
 use redis::streams::StreamInfoStreamReply;
@@ -318,7 +320,7 @@ impl Adapter for RedisAdapter {
         if self.is_synced.load(Ordering::Relaxed) { Ack::Disk } else { Ack::Memory }
     }
 
-    fn init(&self) -> Doing<'_, Result<u16, AdapterError>> {
+    fn init(&self) -> AdapterFuture<'_, Result<u16, AdapterError>> {
         Box::pin(async {
             self.known.load()?;
             *lock(&self.link) = Link { is_open: true, ..Link::default() };
@@ -326,12 +328,12 @@ impl Adapter for RedisAdapter {
         })
     }
 
-    fn resume(&self, shard: u16) -> Doing<'_, Result<u64, AdapterError>> {
+    fn resume(&self, shard: u16) -> AdapterFuture<'_, Result<u64, AdapterError>> {
         // The first number of an id is the event's sequence plus one.
         Box::pin(async move { Ok(self.check(shard).await?.0) })
     }
 
-    fn on_batch(&self, batch: Batch) -> Doing<'_, Result<(), AdapterError>> {
+    fn on_batch(&self, batch: Batch) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(self.store(batch))
     }
 
@@ -340,16 +342,16 @@ impl Adapter for RedisAdapter {
         shard: u16,
         from: Option<Position>,
         limit: usize,
-    ) -> Doing<'_, Result<Page, ReadError>> {
+    ) -> AdapterFuture<'_, Result<Page, ReadError>> {
         Box::pin(self.read(shard, from, limit))
     }
 
-    fn flush(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn flush(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         // What is acknowledged is as safe as it gets.
         Box::pin(async { self.known.save() })
     }
 
-    fn is_healthy(&self) -> Doing<'_, bool> {
+    fn is_healthy(&self) -> AdapterFuture<'_, bool> {
         // A connection of its own tells whether the address leads to a server now.
         Box::pin(async {
             let Ok(mut connection) = self.connect().await else { return false };
@@ -357,7 +359,7 @@ impl Adapter for RedisAdapter {
         })
     }
 
-    fn shutdown(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn shutdown(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async {
             *lock(&self.link) = Link::default();
             self.known.save()

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use crate::batch::{Batch, Stored};
 
 /// Work of an adapter under way. It may be given up at any point.
-pub type Doing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type AdapterFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What stores the batches of a bus and serves its consumers.
 pub trait Adapter: Send + Sync + 'static {
@@ -21,13 +21,13 @@ pub trait Adapter: Send + Sync + 'static {
     fn ack(&self) -> Ack;
 
     /// Connects. Returns the shards that it has events of: the highest number and one.
-    fn init(&self) -> Doing<'_, Result<u16, AdapterError>>;
+    fn init(&self) -> AdapterFuture<'_, Result<u16, AdapterError>>;
 
     /// The sequence after the last one that `shard` holds, with which the bus continues.
-    fn resume(&self, shard: u16) -> Doing<'_, Result<u64, AdapterError>>;
+    fn resume(&self, shard: u16) -> AdapterFuture<'_, Result<u64, AdapterError>>;
 
     /// Stores all events of `batch`, or fails. The bus has one batch of a shard under way.
-    fn on_batch(&self, batch: Batch) -> Doing<'_, Result<(), AdapterError>>;
+    fn on_batch(&self, batch: Batch) -> AdapterFuture<'_, Result<(), AdapterError>>;
 
     /// Up to `limit` events of `shard` from `from` on, or from the oldest. A record that cannot be read ends
     /// the page before it and is the error of the next.
@@ -36,16 +36,16 @@ pub trait Adapter: Send + Sync + 'static {
         shard: u16,
         from: Option<Position>,
         limit: usize,
-    ) -> Doing<'_, Result<Page, ReadError>>;
+    ) -> AdapterFuture<'_, Result<Page, ReadError>>;
 
     /// Makes everything that was stored as safe as [`Adapter::ack`] says.
-    fn flush(&self) -> Doing<'_, Result<(), AdapterError>>;
+    fn flush(&self) -> AdapterFuture<'_, Result<(), AdapterError>>;
 
     /// Whether a batch could be stored now.
-    fn is_healthy(&self) -> Doing<'_, bool>;
+    fn is_healthy(&self) -> AdapterFuture<'_, bool>;
 
     /// Closes connections; later calls fail, until [`Adapter::init`].
-    fn shutdown(&self) -> Doing<'_, Result<(), AdapterError>>;
+    fn shutdown(&self) -> AdapterFuture<'_, Result<(), AdapterError>>;
 }
 
 /// What a dispatched event survives.

@@ -64,7 +64,7 @@ pub struct FlushReport {
     pub is_synced: bool,
 }
 
-/// How a bus does.
+/// The counters of a bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stats {
     /// Events by what became of them.

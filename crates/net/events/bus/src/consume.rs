@@ -31,7 +31,7 @@ impl Default for ConsumeRequest {
     }
 }
 
-/// How the events of a response are sorted. Either way those of one shard keep their order.
+/// How the events of a response are sorted. Either way the events of one shard keep their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
     /// By the time at which they were ingested.
@@ -86,14 +86,14 @@ pub enum PollError {
 }
 
 /// What became of reading one shard; none did not answer in time.
-pub(crate) type Answer = (u16, Option<Result<Page, ReadError>>);
+pub(crate) type ShardRead = (u16, Option<Result<Page, ReadError>>);
 
 /// Merges the answers of the shards, of which `cap` events each were asked for.
 pub(crate) fn merge(
     request: &ConsumeRequest,
     filter: Option<&Compiled<'_>>,
     from: CompositeCursor,
-    answers: Vec<Answer>,
+    answers: Vec<ShardRead>,
     cap: usize,
 ) -> ConsumeResponse {
     let mut response = ConsumeResponse {
@@ -208,7 +208,7 @@ mod tests {
         Page { events: times.iter().enumerate().map(event).collect(), has_more: false, missing: 0 }
     }
 
-    fn merged(request: &ConsumeRequest, answers: Vec<Answer>) -> ConsumeResponse {
+    fn merged(request: &ConsumeRequest, answers: Vec<ShardRead>) -> ConsumeResponse {
         let filter = request.filter.as_ref().map(|filter| filter.compile().expect("small"));
         let from = request.from_id.clone().unwrap_or(CompositeCursor::start("memory"));
         merge(request, filter.as_ref(), from, answers, 4)
@@ -218,7 +218,7 @@ mod tests {
         response.events.iter().map(|event| event.stored.unix_nanos).collect()
     }
 
-    fn two_shards() -> Vec<Answer> {
+    fn two_shards() -> Vec<ShardRead> {
         vec![(0, Some(Ok(page(0, &[1, 4, 5])))), (1, Some(Ok(page(0, &[2, 3, 6]))))]
     }
 

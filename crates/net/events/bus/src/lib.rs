@@ -49,7 +49,7 @@ mod scale;
 mod shared;
 mod worker;
 
-pub use adapter::{Ack, Adapter, AdapterError, Doing, Page, Position, ReadError};
+pub use adapter::{Ack, Adapter, AdapterError, AdapterFuture, Page, Position, ReadError};
 pub use batch::{Batch, Stored};
 pub use bus::{Bus, FlushReport, Ingested, StartError, Stats};
 pub use config::{BackpressureMode, BatchConfig, BusConfig, ConfigError};

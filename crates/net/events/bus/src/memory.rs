@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use net_types::lock;
 
-use crate::adapter::{Ack, Adapter, AdapterError, Doing, Page, Position, ReadError};
+use crate::adapter::{Ack, Adapter, AdapterError, AdapterFuture, Page, Position, ReadError};
 use crate::batch::Batch;
 use crate::limits::{BUS_RETAINED_BYTES, BUS_RETAINED_EVENTS};
 
@@ -93,16 +93,16 @@ impl Adapter for MemoryAdapter {
         Ack::Memory
     }
 
-    fn init(&self) -> Doing<'_, Result<u16, AdapterError>> {
+    fn init(&self) -> AdapterFuture<'_, Result<u16, AdapterError>> {
         let last = lock(&self.shards).keys().next_back().copied();
         Box::pin(async move { Ok(last.map_or(0, |last| last.saturating_add(1))) })
     }
 
-    fn resume(&self, shard: u16) -> Doing<'_, Result<u64, AdapterError>> {
+    fn resume(&self, shard: u16) -> AdapterFuture<'_, Result<u64, AdapterError>> {
         Box::pin(async move { Ok(lock(&self.shards).get(&shard).map_or(0, |log| log.end)) })
     }
 
-    fn on_batch(&self, batch: Batch) -> Doing<'_, Result<(), AdapterError>> {
+    fn on_batch(&self, batch: Batch) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async move {
             let mut shards = lock(&self.shards);
             let log = shards.entry(batch.shard).or_default();
@@ -119,19 +119,19 @@ impl Adapter for MemoryAdapter {
         shard: u16,
         from: Option<Position>,
         limit: usize,
-    ) -> Doing<'_, Result<Page, ReadError>> {
+    ) -> AdapterFuture<'_, Result<Page, ReadError>> {
         Box::pin(async move { self.read(shard, from, limit) })
     }
 
-    fn flush(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn flush(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async { Ok(()) })
     }
 
-    fn is_healthy(&self) -> Doing<'_, bool> {
+    fn is_healthy(&self) -> AdapterFuture<'_, bool> {
         Box::pin(async { true })
     }
 
-    fn shutdown(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn shutdown(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         Box::pin(async { Ok(()) })
     }
 }

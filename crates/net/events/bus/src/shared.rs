@@ -6,7 +6,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
 use std::time::Instant as Clock;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use net_types::{Guard, Instant, lock};
 use rand_core::{OsRng, RngCore};
@@ -76,7 +75,6 @@ impl Shared {
             wake: Notify::new(),
             settled: Notify::new(),
         };
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             config,
             adapter,
@@ -92,7 +90,7 @@ impl Shared {
             last_loss: Mutex::new(None),
             runtime: Handle::current(),
             started: Clock::now(),
-            origin: Instant::ZERO + since_1970,
+            origin: Instant::ZERO + net_clock::since_epoch(),
         }
     }
 

@@ -5,10 +5,9 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
-use net_types::{Guard, lock};
+use net_types::{Backoff, Guard, lock};
 use rand_core::{OsRng, RngCore};
 
 use crate::adapter::AdapterError;
@@ -97,7 +96,8 @@ async fn store(
             Err(error) => {
                 let is_final = !matches!(error, AdapterError::Transient(_));
                 reasons.push(error.to_string());
-                let wait = backoff(reasons.len() as u32, OsRng.next_u32());
+                let backoff = Backoff::new((BUS_RETRY_STEP, BUS_RETRY_MAX));
+                let wait = backoff.after(reasons.len() as u32).jittered(OsRng.next_u64());
                 if is_final || shared.now().since(began) + wait > shared.config.retry_time {
                     return Err(reasons);
                 }
@@ -135,25 +135,5 @@ impl Shared {
             Ok(Err(_)) => Err(AdapterError::Fatal("the adapter panicked".into())),
             Err(_) => Err(AdapterError::Transient(format!("no answer within {limit:?}"))),
         }
-    }
-}
-
-/// The wait before the next attempt after `failed` ones: it doubles, and half of it is random, so that buses do
-/// not return at once.
-fn backoff(failed: u32, random: u32) -> Duration {
-    let longest = BUS_RETRY_STEP.saturating_mul(1 << failed.min(16)).min(BUS_RETRY_MAX);
-    longest.mul_f64(0.5 + 0.5 * f64::from(random) / f64::from(u32::MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waits_double_up_to_a_bound_and_differ() {
-        assert_eq!(backoff(1, u32::MAX), 2 * BUS_RETRY_STEP);
-        assert_eq!(backoff(2, u32::MAX), 4 * BUS_RETRY_STEP);
-        assert_eq!(backoff(2, 0), 2 * BUS_RETRY_STEP);
-        assert_eq!(backoff(u32::MAX, u32::MAX), BUS_RETRY_MAX);
     }
 }

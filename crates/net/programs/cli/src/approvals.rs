@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::failure::{Exit, Failure};
-use crate::places::{Places, read_lines, write_lines};
+use crate::paths::{Paths, read_lines, write_lines};
 use crate::print::{Column, Printer};
 use crate::tools::{owners, tools};
 
@@ -23,8 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const COLUMNS: &[Column] = &[("TOOL", "tool"), ("NODE", "node")];
 
 /// Reads the file, and again whenever it changes.
-pub(crate) fn follow(places: &Places) -> Result<Approved, Failure> {
-    let path = places.approved_file();
+pub(crate) fn follow(paths: &Paths) -> Result<Approved, Failure> {
+    let path = paths.approved_file();
     let (tell, approved) = watch::channel(read_lines(&path)?);
     tokio::spawn(async move {
         while !tell.is_closed() {
@@ -43,14 +43,14 @@ pub(crate) fn follow(places: &Places) -> Result<Approved, Failure> {
 
 /// Approves tools as they are now, and takes back the approvals of others.
 pub(crate) async fn change(
-    places: &Places,
+    paths: &Paths,
     mesh: &Mesh,
     add: &[String],
     remove: &[String],
     from: &[String],
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let path = places.approved_file();
+    let path = paths.approved_file();
     let mut approved = read_lines(&path)?;
     if !add.is_empty() {
         let offered = tools(mesh, from, None, Duration::MAX).await?;

@@ -21,8 +21,9 @@ use net_commands::ice::IceCommand;
 use net_commands::input::{parse_bytes, parse_time};
 use net_commands::operators::OperatorCommand;
 use net_commands::rpc::RpcCommand;
-use net_console::{EXIT_CODES, Shell};
+use net_console::Shell;
 use net_node::SubnetPath;
+use net_types::EXIT_CODES;
 
 pub(crate) use self::blobs::{BlobCommand, OverflowCommand};
 pub(crate) use self::db::{ChainCommand, DbCommand, MemoryCommand, TaskCommand};
@@ -70,7 +71,7 @@ pub(crate) struct Cli {
     /// other node of the mesh, by the name of its machine or the beginning of its id
     #[arg(long, global = true, value_name = "NODE")]
     pub(crate) node: Option<String>,
-    /// Time to wait for answers [default: 10s; 30s for subscribers of `pub`; no limit for tool calls]
+    /// Time to wait for answers [default: 10s; 30s for subscribers of `pub`; 60s for daemons; no limit for tool calls]
     #[arg(long, global = true, value_parser = parse_time)]
     pub(crate) timeout: Option<Duration>,
     /// Print JSON; errors go to stderr as JSON

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::args::Cli;
 use crate::failure::{Exit, Failure};
-use crate::places::{DEFAULT_IDENTITY, Places, ephemeral};
+use crate::paths::{DEFAULT_IDENTITY, Paths, ephemeral};
 use crate::print::Printer;
 use crate::serve::parse_peer;
 
@@ -34,15 +34,15 @@ pub(crate) struct Attached {
 }
 
 /// The node to ask: the one that is named, or the one that runs on this machine.
-fn find(places: &Places) -> Result<(EntityId, String), Failure> {
-    let running = places.running();
+fn find(paths: &Paths) -> Result<(EntityId, String), Failure> {
+    let running = paths.running();
     let is_running = |name: &String| running.iter().any(|node| node.name == *name);
-    let name = match &places.node {
+    let name = match &paths.node {
         Some(node) if node.contains('@') => return parse_peer(node),
         Some(name) => name.clone(),
         // One that ended without a word is missed: another one is not asked in its place.
-        None if is_running(&places.identity) || places.was_node(&places.identity) => {
-            places.identity.clone()
+        None if is_running(&paths.identity) || paths.was_node(&paths.identity) => {
+            paths.identity.clone()
         }
         None => match &running[..] {
             [only] => only.name.clone(),
@@ -78,22 +78,22 @@ fn membership(token: &str) -> Result<(Group, TokenChain), Failure> {
 }
 
 /// The operator's identity once no other process has it, or one for the moment if there is none.
-async fn identity(places: &Places, cli: &Cli) -> Result<(EntityKeypair, Option<Claim>), Failure> {
-    let Some(operator) = places.operator()? else {
+async fn identity(paths: &Paths, cli: &Cli) -> Result<(EntityKeypair, Option<Claim>), Failure> {
+    let Some(operator) = paths.operator()? else {
         if cli.membership.is_none() {
             if cli.identity.is_some() {
-                places.check_identity(&places.identity)?;
+                paths.check_identity(&paths.identity)?;
             }
             return Ok((ephemeral(), None));
         }
-        let name = &places.identity;
+        let name = &paths.identity;
         let message =
             format!("cannot use the identity {name:?}: a node runs as it, or it does not exist");
         return Err(Failure::usage(format!("{message}. Pass the member with --identity")));
     };
     let begun = Instant::now();
     loop {
-        match places.claim_identity() {
+        match paths.claim_identity() {
             Err(failure) if failure.exit == Exit::Exists && begun.elapsed() < cli.timeout() => {
                 tokio::time::sleep(LOOK_INTERVAL).await;
             }
@@ -106,7 +106,7 @@ async fn identity(places: &Places, cli: &Cli) -> Result<(EntityKeypair, Option<C
 /// at another port. Says on the standard error when it is gone for long, and when it is back.
 async fn keep(
     node: MeshNode,
-    places: Places,
+    paths: Paths,
     peer: EntityId,
     mut place: String,
     is_json: bool,
@@ -125,7 +125,7 @@ async fn keep(
         if missed == MISSED_LOOKS {
             printer.note(&format!("the node at {place} does not answer; retrying"));
         }
-        if let Ok((entity, now)) = find(&places)
+        if let Ok((entity, now)) = find(&paths)
             && entity == peer
             && now != place
         {
@@ -140,21 +140,21 @@ impl Attached {
     /// One that `takes_part` is a node of the mesh as long as it runs, and is found by others. It has the
     /// operator's identity if it `is_operator` or shows a membership.
     pub(crate) async fn new(
-        places: &Places,
+        paths: &Paths,
         cli: &Cli,
         takes_part: bool,
         is_operator: bool,
     ) -> Result<Self, Failure> {
-        let (peer, place) = find(places)?;
+        let (peer, place) = find(paths)?;
         let fail = |why: String| Failure::new(Exit::NotConnected, format!("{place}: {why}"));
         let addrs: Vec<SocketAddr> =
             place.to_socket_addrs().map_err(|error| fail(error.to_string()))?.collect();
         let bind = (Ipv6Addr::UNSPECIFIED, 0).into();
         let (identity, claim) = match is_operator || cli.membership.is_some() {
-            true => identity(places, cli).await?,
+            true => identity(paths, cli).await?,
             false => (ephemeral(), None),
         };
-        let config = MeshConfig::new(identity, places.secret(false)?, bind);
+        let config = MeshConfig::new(identity, paths.secret(false)?, bind);
         let node = MeshNode::bind(MeshConfig { discovers: takes_part, ..config })?;
         if let Some(token) = &cli.membership {
             let (group, chain) = membership(token)?;
@@ -164,8 +164,8 @@ impl Attached {
         match tokio::time::timeout(cli.timeout(), node.connect(&addr)).await {
             Ok(Ok(_)) => {
                 let (tell, is_there) = watch::channel(true);
-                tokio::spawn(keep(node.clone(), places.clone(), peer, place, cli.json, tell));
-                let (follower, machine) = (node.clone(), places.clone());
+                tokio::spawn(keep(node.clone(), paths.clone(), peer, place, cli.json, tell));
+                let (follower, machine) = (node.clone(), paths.clone());
                 // The node says whatever there is to say about the file.
                 tokio::spawn(async move { machine.follow_secret(&follower, |_| ()).await });
                 Ok(Self {

@@ -5,7 +5,7 @@
 
 use data_encoding::BASE64URL_NOPAD;
 use net_commands::Mesh;
-use net_host::questions::Question;
+use net_host::questions::Query;
 use net_node::caps::{Amount, CapabilitySet, Gpu, Predicate, SERVICE, TOOL, Tag};
 use net_node::{Group, PermissionToken, Scope, TokenChain, TokenTerms};
 use rand_core::{OsRng, RngCore};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Admit, CapCommand};
 use crate::failure::{Exit, Failure};
-use crate::places::{Places, read_lines, write_lines};
+use crate::paths::{Paths, read_lines, write_lines};
 use crate::print::{Column, Printer};
 
 const COLUMNS: &[Column] = &[
@@ -80,7 +80,7 @@ fn named(rows: Vec<Value>, node: Option<&str>) -> Result<Vec<Value>, Failure> {
 }
 
 pub(crate) async fn run(
-    places: &Places,
+    paths: &Paths,
     mesh: &Mesh,
     command: &CapCommand,
     printer: &Printer,
@@ -122,19 +122,17 @@ pub(crate) async fn run(
         }
         // These ask no node.
         CapCommand::Detect | CapCommand::Admit(_) => Ok(()),
-        CapCommand::Announce { tags, remove } => {
-            announce(places, mesh, tags, remove, printer).await
-        }
+        CapCommand::Announce { tags, remove } => announce(paths, mesh, tags, remove, printer).await,
     }
 }
 
 /// Signs that an identity is a member of a group.
-pub(crate) fn admit(places: &Places, terms: &Admit, printer: &Printer) -> Result<(), Failure> {
-    if places.check_identity(&places.identity).is_err() {
-        let name = &places.identity;
+pub(crate) fn admit(paths: &Paths, terms: &Admit, printer: &Printer) -> Result<(), Failure> {
+    if paths.check_identity(&paths.identity).is_err() {
+        let name = &paths.identity;
         printer.note(&format!("created the identity {name:?}. No service admits its groups yet"));
     }
-    let authority = places.load_identity(&places.identity)?.keypair;
+    let authority = paths.load_identity(&paths.identity)?.keypair;
     let group = format!("{}/{}", authority.entity_id(), terms.group);
     let name = group.parse::<Group>().map_err(|error| Failure::usage(error.to_string()))?.name;
     let terms = TokenTerms {
@@ -155,19 +153,19 @@ pub(crate) fn admit(places: &Places, terms: &Admit, printer: &Printer) -> Result
 }
 
 async fn announce(
-    places: &Places,
+    paths: &Paths,
     mesh: &Mesh,
     add: &[String],
     remove: &[String],
     printer: &Printer,
 ) -> Result<(), Failure> {
     let running =
-        places.running().into_iter().find(|node| node.identity.node_id() == mesh.gate.node());
+        paths.running().into_iter().find(|node| node.identity.node_id() == mesh.gate.node());
     let Some(name) = running.map(|node| node.name) else {
         let message = "the node runs on another machine. Set its tags there";
         return Err(Failure::new(Exit::NotFound, message));
     };
-    let path = places.tags_file(&name);
+    let path = paths.tags_file(&name);
     let mut tags = read_lines(&path)?;
     for text in add {
         let tag = Tag::parse_user(text).map_err(|e| Failure::usage(format!("{text:?}: {e}")))?;
@@ -188,7 +186,7 @@ async fn announce(
     }
     if !add.is_empty() || !remove.is_empty() {
         write_lines(&path, &tags)?;
-        mesh.ask(Question::ReadTags).await?;
+        mesh.ask(Query::ReadTags).await?;
     }
     printer.record(&json!({ "node": mesh.gate.node().to_string(), "tags": tags }))
 }

@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use net_chain::{Author, ChainEvent, ChainFault, Ledger};
 use net_commands::input::text_or_base64;
-use net_commands::{Mesh, given_up};
+use net_commands::{Mesh, aborted_by_signal};
 use net_crypto::origin_hash;
 use net_redex::{Log, Position, Settings};
 use serde_json::{Value, json};
 
 use crate::args::ChainCommand;
 use crate::failure::Failure;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::print::{Column, Printer};
 
 const COLUMNS: &[Column] = &[("AUTHOR", "author"), ("EVENTS", "events"), ("FORKS", "forks")];
 
 pub(crate) async fn run(
-    places: &Places,
+    paths: &Paths,
     mesh: &Mesh,
     command: &ChainCommand,
     printer: &Printer,
@@ -31,7 +31,7 @@ pub(crate) async fn run(
             ChainCommand::Append { log, events } => {
                 let log = logs.open_or_create(log, Settings::default()).await?;
                 let events = events.iter().map(|event| event.as_encoded_bytes().to_vec().into());
-                append(places, &log, events.collect(), printer).await
+                append(paths, &log, events.collect(), printer).await
             }
             ChainCommand::Show { log } => show(&logs.open(log).await?, printer).await,
             ChainCommand::Verify { log } => verify(&logs.open(log).await?, printer).await,
@@ -39,7 +39,7 @@ pub(crate) async fn run(
     };
     tokio::select! {
         done = done => done,
-        stopped = given_up() => stopped,
+        stopped = aborted_by_signal() => stopped,
     }
 }
 
@@ -68,13 +68,13 @@ async fn read(
 }
 
 async fn append(
-    places: &Places,
+    paths: &Paths,
     log: &Log,
     events: Vec<Bytes>,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let keys = places.load_identity(&places.identity)?.keypair;
-    let _turn = places.claim_chain().await?;
+    let keys = paths.load_identity(&paths.identity)?.keypair;
+    let _turn = paths.claim_chain().await?;
     let ledger = read(log, |_, _| {}, |_| Ok(true)).await?;
     let origin = origin_hash(&keys.entity_id());
     let mut author = match ledger.get(origin) {

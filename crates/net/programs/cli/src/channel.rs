@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_commands::Mesh;
-use net_host::questions::Question;
+use net_host::questions::Query;
 use net_node::{ChannelName, NodeId, PeerAddr, RpcError};
 use serde_json::json;
 
@@ -20,9 +20,9 @@ const ASKED_NODES: usize = 32;
 
 /// Prints each channel with the nodes that publish it. Fails if a publishing node does not answer.
 pub(crate) async fn ls(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
-    let publishers = mesh.ask(Question::Publishers).await?;
+    let publishers = mesh.ask(Query::Publishers).await?;
     let publishers = publishers.as_array().into_iter().flatten();
-    let members = mesh.ask(Question::Members).await?;
+    let members = mesh.ask(Query::Members).await?;
     let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
     let peers = publishers.filter_map(|node| {
         let member = members.iter().find(|member| member["node"] == *node)?;

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use net_commands::{Mesh, given_up};
+use net_commands::{Mesh, aborted_by_signal};
 use net_db::{Bundle, DbError, Memory, MemoryQuery, NetDb, Records, Task, TaskQuery, Write};
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ pub(crate) async fn run(
     let db = NetDb::new(&logs, &mesh.node.entity_id());
     tokio::select! {
         done = ask(&db, command, printer) => done.map_err(|ended| ended.0),
-        stopped = given_up() => stopped,
+        stopped = aborted_by_signal() => stopped,
     }
 }
 

@@ -10,18 +10,18 @@ use serde_json::{Value, json};
 
 use crate::args::IdentityCommand;
 use crate::failure::{Exit, Failure};
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::print::{IDENTITY_COLUMNS, Printer};
 
 pub(crate) fn run(
-    places: &Places,
+    paths: &Paths,
     command: &IdentityCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
     match command {
         IdentityCommand::Create { name } => {
             check_name(name)?;
-            let found = places.load_identity(name)?;
+            let found = paths.load_identity(name)?;
             if !found.was_created {
                 let message = format!(
                     "the identity {name} already exists. To replace its key, run `net-mesh identity rotate {name}`"
@@ -30,51 +30,51 @@ pub(crate) fn run(
             }
             printer.record(&row(name, &found))
         }
-        IdentityCommand::Ls => printer.table(&list(places, printer), IDENTITY_COLUMNS),
+        IdentityCommand::Ls => printer.table(&list(paths, printer), IDENTITY_COLUMNS),
         IdentityCommand::Show { name } => {
-            let found = load(places, name)?;
+            let found = load(paths, name)?;
             let mut shown = row(name, &found);
-            shown["file"] = json!(places.key_file(name).display().to_string());
-            shown["running"] = json!(places.is_running(name));
+            shown["file"] = json!(paths.key_file(name).display().to_string());
+            shown["running"] = json!(paths.is_running(name));
             printer.record(&shown)
         }
-        IdentityCommand::Rm { name, yes } => remove(places, name, *yes, printer),
+        IdentityCommand::Rm { name, yes } => remove(paths, name, *yes, printer),
         IdentityCommand::Rotate { name } => {
             check_name(name)?;
             // A key that is damaged can be replaced as well.
-            places.check_identity(name)?;
-            let path = places.key_file(name);
+            paths.check_identity(name)?;
+            let path = paths.key_file(name);
             let unix = net_clock::now().seconds();
             let kept = path.with_extension(format!("key.{unix}"));
             fs::rename(&path, &kept).map_err(|error| {
                 Failure::other(format!("cannot move {}: {error}", path.display()))
             })?;
             printer.note(&format!("the old key is now in {}", kept.display()));
-            if places.is_running(name) {
+            if paths.is_running(name) {
                 printer.note(&format!("restart the node {name} to use the new key"));
             }
-            printer.record(&row(name, &places.load_identity(name)?))
+            printer.record(&row(name, &paths.load_identity(name)?))
         }
     }
 }
 
 /// An identity that exists.
-fn load(places: &Places, name: &str) -> Result<KeyFile, Failure> {
+fn load(paths: &Paths, name: &str) -> Result<KeyFile, Failure> {
     check_name(name)?;
-    places.check_identity(name)?;
-    Ok(places.load_identity(name)?)
+    paths.check_identity(name)?;
+    Ok(paths.load_identity(name)?)
 }
 
-fn remove(places: &Places, name: &str, is_sure: bool, printer: &Printer) -> Result<(), Failure> {
+fn remove(paths: &Paths, name: &str, is_sure: bool, printer: &Printer) -> Result<(), Failure> {
     check_name(name)?;
-    places.check_identity(name)?;
+    paths.check_identity(name)?;
     // A key that is damaged can be removed as well.
-    let found = load_key_file(&places.key_file(name)).ok().flatten();
+    let found = load_key_file(&paths.key_file(name)).ok().flatten();
     let in_use =
         || Failure::new(Exit::Denied, format!("{name} is in use. Stop its node or command first"));
-    let mut places = places.clone();
-    name.clone_into(&mut places.identity);
-    if places.is_running(&places.identity) {
+    let mut paths = paths.clone();
+    name.clone_into(&mut paths.identity);
+    if paths.is_running(&paths.identity) {
         return Err(in_use());
     }
     if !is_sure {
@@ -83,10 +83,10 @@ fn remove(places: &Places, name: &str, is_sure: bool, printer: &Printer) -> Resu
         confirm(&format!("Delete {name} and its key? You cannot restore {entity}."))?;
     }
     // No node begins to run as it meanwhile, and that one did is forgotten.
-    let claimed = places.claim_node();
+    let claimed = paths.claim_node();
     let _claimed = claimed.map_err(|e| if e.exit == Exit::Exists { in_use() } else { e })?;
     let files =
-        [places.key_file(name), places.tags_file(name), places.peers_file(), places.port_file()];
+        [paths.key_file(name), paths.tags_file(name), paths.peers_file(), paths.port_file()];
     for file in files {
         match fs::remove_file(&file) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -106,8 +106,8 @@ fn row(name: &str, found: &KeyFile) -> Value {
     json!({ "name": name, "identity": entity.to_string(), "node": entity.node_id().to_string() })
 }
 
-fn list(places: &Places, printer: &Printer) -> Value {
-    let files = fs::read_dir(places.folder().join("operator")).into_iter().flatten().flatten();
+fn list(paths: &Paths, printer: &Printer) -> Value {
+    let files = fs::read_dir(paths.folder().join("operator")).into_iter().flatten().flatten();
     let mut paths: Vec<_> = files.map(|file| file.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "key"));
     paths.sort();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use net_detect::Watch;
 use net_host::Host;
-use net_host::questions::Question;
+use net_host::questions::Query;
 use net_node::{MeshNode, NodeId, PeerStatus};
 use net_types::limits::MAX_CLOCK_SKEW;
 use serde_json::{Value, json};
@@ -49,15 +49,15 @@ fn clock_fault(behind_us: i64) -> Option<String> {
 
 impl Subject {
     /// The one who asks is no peer of the node: it leaves with the answer.
-    pub(crate) fn answer(&self, question: &Question, asker: NodeId) -> Option<Value> {
+    pub(crate) fn answer(&self, question: &Query, asker: NodeId) -> Option<Value> {
         let mut peers = self.node.peers();
         peers.retain(|(id, _)| *id != asker);
         match question {
-            Question::Status => Some(self.status(&peers)),
-            Question::Health => Some(self.health(&peers)),
-            Question::Peers => Some(self.peers(&peers)),
-            Question::ReadTags => {
-                self.machine.look();
+            Query::Status => Some(self.status(&peers)),
+            Query::Health => Some(self.health(&peers)),
+            Query::Peers => Some(self.peers(&peers)),
+            Query::ReadTags => {
+                self.machine.refresh();
                 Some(json!({ "ok": true }))
             }
             _ => None,

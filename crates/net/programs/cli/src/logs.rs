@@ -2,7 +2,7 @@
 
 use net_commands::input::confirm;
 use net_commands::logs::{run as run_shared, table};
-use net_commands::{Mesh, given_up};
+use net_commands::{Mesh, aborted_by_signal};
 use net_redex::ADMIN_LOG;
 use serde_json::json;
 
@@ -19,11 +19,11 @@ pub(crate) async fn run(
         LogCommand::Shared(command) => run_shared(mesh, command, printer).await,
         LogCommand::Init { force } => tokio::select! {
             done = init(mesh, *force, printer) => done,
-            stopped = given_up() => stopped,
+            stopped = aborted_by_signal() => stopped,
         },
         LogCommand::Merge { into, yes } => tokio::select! {
             done = merge(mesh, into, *yes, printer) => done,
-            stopped = given_up() => stopped,
+            stopped = aborted_by_signal() => stopped,
         },
     }
 }

@@ -9,7 +9,7 @@ use net_node::caps::Tag;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::places::{Places, read_lines};
+use crate::paths::{Paths, read_lines};
 use crate::print::{Column, Printer};
 
 const COLUMNS: &[Column] = &[("TAG", "tag"), ("SOURCE", "source")];
@@ -25,10 +25,10 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(places: &Places, withheld: &[String]) -> Self {
-        let withheld = places.withheld.iter().chain(withheld).cloned().collect();
-        let tags_file = places.tags_file(&places.identity);
-        Self { tags_file, withheld, data: places.folder().to_owned() }
+    pub(crate) fn new(paths: &Paths, withheld: &[String]) -> Self {
+        let withheld = paths.withheld.iter().chain(withheld).cloned().collect();
+        let tags_file = paths.tags_file(&paths.identity);
+        Self { tags_file, withheld, data: paths.folder().to_owned() }
     }
 
     fn detector(&self) -> Result<Detector, Failure> {
@@ -61,8 +61,8 @@ fn existing(folder: &Path) -> &Path {
 }
 
 /// `cap detect`.
-pub(crate) fn detect(places: &Places, printer: &Printer) -> Result<(), Failure> {
-    let machine = Machine::new(places, &[]);
+pub(crate) fn detect(paths: &Paths, printer: &Printer) -> Result<(), Failure> {
+    let machine = Machine::new(paths, &[]);
     let mut detector = machine.detector()?;
     detector.set(machine.settings()?);
     let found = detector.detect(Instant::now());

@@ -21,7 +21,7 @@ mod machine;
 mod mcp;
 mod measure;
 mod metrics;
-mod places;
+mod paths;
 mod print;
 mod publish;
 mod secret;
@@ -36,7 +36,7 @@ use net_commands::blobs::transfer;
 use net_commands::rpc::RpcCommand;
 use net_commands::{admin, audit, daemons, deck, ice, operators, rpc};
 use net_console::{Shell, completions, write_man_pages};
-use net_host::questions::Question;
+use net_host::questions::Query;
 use serde_json::json;
 
 use crate::args::{
@@ -44,7 +44,7 @@ use crate::args::{
 };
 use crate::attach::Attached;
 use crate::failure::Failure;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::print::Printer;
 
 fn main() -> ExitCode {
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() && std::env::args_os().any(|arg| arg == "--json") => {
-            return Printer::new(true).failure(&Failure::from(&error));
+            return Printer::new(true).failure(&net_commands::usage_failure(&error));
         }
         Err(error) => error.exit(),
     };
@@ -90,23 +90,23 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
             Failure::usage(format!("cannot write man pages to {}: {error}", folder.display()))
         });
     }
-    let mut places = Places::find(cli)?;
+    let mut paths = Paths::find(cli)?;
     let subject = match &cli.command {
-        Command::Admin { .. } => places.take_subject(cli)?,
+        Command::Admin { .. } => paths.take_subject(cli)?,
         _ => None,
     };
-    for file in places.exposed() {
+    for file in paths.exposed() {
         let file = file.display();
         printer.note(&format!("warning: other users can read {file}. Run: chmod 600 {file}"));
     }
     match &cli.command {
-        Command::Identity { command } => identity::run(&places, command, printer),
-        Command::Secret { command } => secret::run(&places, cli, command, printer).await,
-        Command::Cap { command: CapCommand::Detect } => machine::detect(&places, printer),
-        Command::Cap { command: CapCommand::Admit(terms) } => caps::admit(&places, terms, printer),
+        Command::Identity { command } => identity::run(&paths, command, printer),
+        Command::Secret { command } => secret::run(&paths, cli, command, printer).await,
+        Command::Cap { command: CapCommand::Detect } => machine::detect(&paths, printer),
+        Command::Cap { command: CapCommand::Admit(terms) } => caps::admit(&paths, terms, printer),
         Command::Typegen { command } if tools::run_offline(command, printer)? => Ok(()),
         Command::Node { command: NodeCommand::Start(options) } => {
-            serve::run(&places, options, printer).await
+            serve::run(&paths, options, printer).await
         }
         command => {
             // Answers find their way back through relays only to nodes that these know.
@@ -143,8 +143,8 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
             );
             let is_named = takes_part && !signs && cli.identity.is_some();
             let is_operator = is_named || matches!(command, Command::Aggregator { .. });
-            let attached = Attached::new(&places, cli, takes_part, is_operator).await?;
-            let result = ask(&places, &attached, (command, subject.as_deref()), printer).await;
+            let attached = Attached::new(&paths, cli, takes_part, is_operator).await?;
+            let result = ask(&paths, &attached, (command, subject.as_deref()), printer).await;
             attached.leave().await;
             result
         }
@@ -153,7 +153,7 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
 
 /// The commands that need a running node.
 async fn ask(
-    places: &Places,
+    paths: &Paths,
     attached: &Attached,
     (command, subject): (&Command, Option<&str>),
     printer: &Printer,
@@ -178,10 +178,10 @@ async fn ask(
     let printer = &printer.clone().machines(machines);
     match command {
         Command::Node { command: NodeCommand::Status } => {
-            printer.record(&mesh.ask(Question::Status).await?)
+            printer.record(&mesh.ask(Query::Status).await?)
         }
         Command::Node { command: NodeCommand::Health } => {
-            let health = mesh.ask(Question::Health).await?;
+            let health = mesh.ask(Query::Health).await?;
             printer.record(&health)?;
             match health["ok"].as_bool() {
                 Some(true) => Ok(()),
@@ -189,35 +189,35 @@ async fn ask(
             }
         }
         Command::Peer { command: PeerCommand::Ls { why } } => {
-            printer.table(&mesh.ask(Question::Peers).await?, print::peer_columns(*why))
+            printer.table(&mesh.ask(Query::Peers).await?, print::peer_columns(*why))
         }
         Command::Route { command: RouteCommand::Ls } => {
-            printer.table(&mesh.ask(Question::Routes).await?, print::ROUTE_COLUMNS)
+            printer.table(&mesh.ask(Query::Routes).await?, print::ROUTE_COLUMNS)
         }
         Command::Graph { dot } => {
-            let members = mesh.ask(Question::Members).await?;
+            let members = mesh.ask(Query::Members).await?;
             if *dot {
                 print::dot(&members, printer)
             } else {
                 printer.table(&members, print::NODE_COLUMNS)
             }
         }
-        Command::Cap { command } => caps::run(places, mesh, command, printer).await,
+        Command::Cap { command } => caps::run(paths, mesh, command, printer).await,
         Command::Rpc { command } => rpc::run(mesh, command, printer).await,
         Command::Aggregator { command } => aggregator::run(mesh, command, printer).await,
-        Command::Tool { command } => tools::run(places, mesh, command, printer).await,
+        Command::Tool { command } => tools::run(paths, mesh, command, printer).await,
         Command::Typegen { command } => tools::run_typegen(mesh, command, printer).await,
         Command::Channel { command: ChannelCommand::Ls } => channel::ls(mesh, printer).await,
-        Command::Chain { command } => chain::run(places, mesh, command, printer).await,
+        Command::Chain { command } => chain::run(paths, mesh, command, printer).await,
         Command::Blob { command } => blobs::run(mesh, command, printer).await,
         Command::Daemon { command } => daemons::run(mesh, command, printer).await,
         Command::Deck => deck::run(mesh, "net-mesh", printer).await,
         Command::Admin { command } => {
-            admin::run(mesh, &places.signer()?, subject, command, printer).await
+            admin::run(mesh, &paths.signer()?, subject, command, printer).await
         }
-        Command::Ice { command } => ice::run(mesh, &places.signer()?, command, printer).await,
+        Command::Ice { command } => ice::run(mesh, &paths.signer()?, command, printer).await,
         Command::Operator { command } => {
-            operators::run(mesh, &places.signer()?, command, printer).await
+            operators::run(mesh, &paths.signer()?, command, printer).await
         }
         Command::Audit(options) => audit::run(mesh, options, printer).await,
         Command::Transfer { command } => transfer(mesh, command, printer).await,
@@ -227,7 +227,7 @@ async fn ask(
         Command::Sub(options) => publish::subscribe(mesh, options, printer).await,
         Command::Ping(options) => measure::ping(mesh, options, printer).await,
         Command::Bench(options) => measure::bench(mesh, options, printer).await,
-        Command::Mcp(options) => mcp::run(places, attached, options, printer).await,
+        Command::Mcp(options) => mcp::run(paths, attached, options, printer).await,
         Command::Identity { .. }
         | Command::Secret { .. }
         | Command::Completions { .. }

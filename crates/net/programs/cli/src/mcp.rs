@@ -10,18 +10,18 @@ use crate::approvals;
 use crate::args::Mcp;
 use crate::attach::Attached;
 use crate::failure::Failure;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::print::Printer;
 use crate::tools::tools;
 
 /// Serves over stdin and stdout until the client ends, or over HTTP until Ctrl-C.
 pub(crate) async fn run(
-    places: &Places,
+    paths: &Paths,
     attached: &Attached,
     options: &Mcp,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let approved = if options.approved { Some(approvals::follow(places)?) } else { None };
+    let approved = if options.approved { Some(approvals::follow(paths)?) } else { None };
     let tools = tools(&attached.mesh, &options.from, approved, MESH_TOOLS_PATIENCE).await?;
     let server = McpServer::new(tools.host, "net-mesh", env!("CARGO_PKG_VERSION"));
     let fail = |error: std::io::Error| Failure::other(format!("cannot serve: {error}"));

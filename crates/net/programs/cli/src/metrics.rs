@@ -10,7 +10,7 @@ use net_redex::Storage;
 use prometheus::Registry;
 use tokio::net::lookup_host;
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::limits::METRICS_IDLE_TIMEOUT;
 
 /// Serves the counters of a node and its logs, and those of its gateway's port if it has one, until the
@@ -23,7 +23,7 @@ pub(crate) async fn serve(
 ) -> Result<(String, Doors), Failure> {
     let fail = |why: String| Failure::other(format!("cannot serve metrics at {place}: {why}"));
     let fail_io = |error: io::Error| match error.kind() {
-        io::ErrorKind::InvalidInput => Failure { exit: Exit::Usage, ..fail(error.to_string()) },
+        io::ErrorKind::InvalidInput => Failure::usage(fail(error.to_string()).message),
         _ => fail(error.to_string()),
     };
     let registry = Registry::new();

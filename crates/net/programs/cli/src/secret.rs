@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use net_host::questions::Question;
+use net_host::questions::Query;
 use serde_json::{Value, json};
 
 use crate::args::{Cli, SecretCommand};
 use crate::attach::Attached;
 use crate::failure::{Exit, Failure};
 use crate::inspect::OLD_SECRET;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::print::Printer;
 
 /// Time for nodes to read the file again, and to connect with the new secret.
@@ -22,7 +22,7 @@ async fn lacking(attached: &Attached) -> Vec<String> {
     if mesh.node.lacks_new_secret(own) {
         return vec![own.to_string()];
     }
-    let peers = mesh.ask(Question::Peers).await.unwrap_or_default();
+    let peers = mesh.ask(Query::Peers).await.unwrap_or_default();
     let has_old = |peer: &&Value| {
         peer["faults"].as_array().is_some_and(|faults| faults.iter().any(|f| f == OLD_SECRET))
     };
@@ -32,8 +32,8 @@ async fn lacking(attached: &Attached) -> Vec<String> {
 
 /// The same with the names of their machines, once nodes had the time to change. None if no node runs here: it
 /// has no peers to lose.
-async fn without_new(places: &Places, cli: &Cli) -> Vec<String> {
-    let Ok(attached) = Attached::new(places, cli, false, false).await else { return Vec::new() };
+async fn without_new(paths: &Paths, cli: &Cli) -> Vec<String> {
+    let Ok(attached) = Attached::new(paths, cli, false, false).await else { return Vec::new() };
     let end = Instant::now() + PATIENCE;
     let mut left = lacking(&attached).await;
     while !left.is_empty() && Instant::now() < end {
@@ -50,14 +50,14 @@ async fn without_new(places: &Places, cli: &Cli) -> Vec<String> {
 }
 
 pub(crate) async fn run(
-    places: &Places,
+    paths: &Paths,
     cli: &Cli,
     SecretCommand::Rotate { finish, force }: &SecretCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let file = places.secret_file().display().to_string();
+    let file = paths.secret_file().display().to_string();
     if *finish {
-        let left = if *force { Vec::new() } else { without_new(places, cli).await };
+        let left = if *force { Vec::new() } else { without_new(paths, cli).await };
         if !left.is_empty() {
             let message = format!(
                 "these nodes do not have the new secret and would lose the mesh: {}. Copy {file} to their machines, and \
@@ -66,14 +66,14 @@ pub(crate) async fn run(
             );
             return Err(Failure::new(Exit::Failed, message));
         }
-        if !places.settle_secret()? {
+        if !paths.settle_secret()? {
             let message =
                 "the mesh has one secret only. Create a new one with `net-mesh secret rotate`";
             return Err(Failure::new(Exit::NotFound, message));
         }
         printer.note("nodes of this machine no longer accept the old secret");
     } else {
-        places.change_secret()?;
+        paths.change_secret()?;
         printer.note(&format!(
             "Copy {file} to each machine that stays in the mesh. Then run `net-mesh secret rotate --finish` on each"
         ));

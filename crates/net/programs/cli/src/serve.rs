@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use net_commands::stop_signals;
-use net_host::questions::{self, Question};
+use net_host::questions::{self, Query};
 use net_host::{Host, HostOptions};
 use net_node::{BindError, EntityId, MeshConfig, MeshNode, RelayPolicy};
 use net_portmap::PortMap;
@@ -18,7 +18,7 @@ use crate::failure::{Exit, Failure};
 use crate::inspect::Subject;
 use crate::machine::Machine;
 use crate::metrics;
-use crate::places::{Places, read_lines, write_lines};
+use crate::paths::{Paths, read_lines, write_lines};
 use crate::print::Printer;
 
 /// Port of a node unless told otherwise.
@@ -32,20 +32,16 @@ const FORMER_TIME: Duration = Duration::from_secs(60);
 /// Peers whose places are kept.
 const MAX_FORMER: usize = 16;
 
-pub(crate) async fn run(
-    places: &Places,
-    options: &Start,
-    printer: &Printer,
-) -> Result<(), Failure> {
+pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Result<(), Failure> {
     let joined = options.join.iter().map(|text| parse_peer(text)).collect::<Result<Vec<_>, _>>()?;
     // Before anybody can know that the node runs.
     let mut signals = stop_signals()?;
-    let (_identity, mut run_file) = places.claim_node()?;
-    let node = bind(places, options)?;
-    let maps_port = options.map_port || places.maps_port;
-    let ports = maps_port.then(|| PortMap::keep(&node, places.port_file()));
-    let folder = options.data_dir.clone().unwrap_or_else(|| places.data_folder(&places.identity));
-    let mut host = Host::start(&node, &folder, stored(places, options)).await?;
+    let (_identity, mut run_file) = paths.claim_node()?;
+    let node = bind(paths, options)?;
+    let maps_port = options.map_port || paths.maps_port;
+    let ports = maps_port.then(|| PortMap::keep(&node, paths.port_file()));
+    let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
+    let mut host = Host::start(&node, &folder, stored(paths, options)).await?;
     host.show(&node, |_| true)?;
     let host = Arc::new(host);
     let metrics = match &options.metrics {
@@ -58,22 +54,22 @@ pub(crate) async fn run(
         // Waits for its address, and for as long as it takes to get there.
         tokio::spawn(async move { node.keep_session(entity.node_id()).await });
     }
-    dial_former(places, &node, &options.join)?;
-    let machine = Arc::new(Machine::new(places, &options.withhold).watch(&node)?);
+    dial_former(paths, &node, &options.join)?;
+    let machine = Arc::new(Machine::new(paths, &options.withhold).watch(&node)?);
     let (started, joins) = (Instant::now(), options.join.clone());
     let subject = Subject { node: node.clone(), started, joins, machine, host: host.clone() };
     let asked = subject.clone();
-    let own = move |question: &Question, asker| asked.answer(question, asker);
+    let own = move |question: &Query, asker| asked.answer(question, asker);
     // All nodes that have the secret of the mesh may ask.
     let served =
         questions::serve(&node, |_| true, own).map_err(|e| Failure::other(e.to_string()))?;
     run_file.tell(node.entity_id(), node.local_addr())?;
-    let started = announce(printer, places, &node, metrics.as_ref().map(|(url, _)| url.clone()));
+    let started = announce(printer, paths, &node, metrics.as_ref().map(|(url, _)| url.clone()));
     let stopped = match started {
         Ok(()) => tokio::select! {
-            () = signals.come() => Ok(()),
-            () = tend(places, &subject, printer) => Ok(()),
-            () = places.follow_secret(&node, |text| printer.note(text)) => Ok(()),
+            () = signals.recv() => Ok(()),
+            () = tend(paths, &subject, printer) => Ok(()),
+            () = paths.follow_secret(&node, |text| printer.note(text)) => Ok(()),
         },
         error => error,
     };
@@ -87,7 +83,7 @@ pub(crate) async fn run(
 }
 
 /// How the node stores and runs things.
-fn stored(places: &Places, options: &Start) -> HostOptions {
+fn stored(paths: &Paths, options: &Start) -> HostOptions {
     let replace_after = options.replace_after;
     HostOptions {
         logs: net_redex::StorageOptions { replace_after, ..net_redex::StorageOptions::default() },
@@ -96,15 +92,15 @@ fn stored(places: &Places, options: &Start) -> HostOptions {
             overflows: options.blob_overflow,
             ..net_blobs::StorageOptions::default()
         },
-        secret: Some(places.secret_file().to_owned()),
+        secret: Some(paths.secret_file().to_owned()),
         ..HostOptions::default()
     }
 }
 
 /// Dials the peers of the node's last run but those that it is to join: it may be at another port, where they
 /// do not look for it.
-fn dial_former(places: &Places, node: &MeshNode, joins: &[String]) -> Result<(), Failure> {
-    let mut former = read_lines(&places.peers_file())?;
+fn dial_former(paths: &Paths, node: &MeshNode, joins: &[String]) -> Result<(), Failure> {
+    let mut former = read_lines(&paths.peers_file())?;
     former
         .retain(|line| !joins.iter().any(|join| join.split('@').next() == line.split('@').next()));
     for (entity, place) in former.iter().flat_map(|line| parse_peer(line)) {
@@ -119,7 +115,7 @@ fn dial_former(places: &Places, node: &MeshNode, joins: &[String]) -> Result<(),
 }
 
 /// Says if the node stays alone although it was to join others, and keeps the places of its peers.
-async fn tend(places: &Places, subject: &Subject, printer: &Printer) {
+async fn tend(paths: &Paths, subject: &Subject, printer: &Printer) {
     let mut kept = BTreeSet::new();
     for look in 0_u64.. {
         tokio::time::sleep(if look == 0 { FIRST_LOOK } else { JOIN_TIME }).await;
@@ -134,7 +130,7 @@ async fn tend(places: &Places, subject: &Subject, printer: &Printer) {
         let peers = peers.map(|(_, peer)| format!("{}@{}", peer.entity, peer.addr)).collect();
         // What was there before the last one left is a place to begin.
         if kept != peers && !peers.is_empty() {
-            if let Err(failure) = write_lines(&places.peers_file(), &peers) {
+            if let Err(failure) = write_lines(&paths.peers_file(), &peers) {
                 printer.note(&failure.message);
             }
             kept = peers;
@@ -142,10 +138,10 @@ async fn tend(places: &Places, subject: &Subject, printer: &Printer) {
     }
 }
 
-fn bind(places: &Places, options: &Start) -> Result<MeshNode, Failure> {
+fn bind(paths: &Paths, options: &Start) -> Result<MeshNode, Failure> {
     let make = |addr: SocketAddr| -> Result<Result<MeshNode, BindError>, Failure> {
-        let identity = places.load_identity(&places.identity)?.keypair;
-        let mut config = MeshConfig::new(identity, places.secret(true)?, addr);
+        let identity = paths.load_identity(&paths.identity)?.keypair;
+        let mut config = MeshConfig::new(identity, paths.secret(true)?, addr);
         config.discovers = true;
         config.endpoint.may_rest = true;
         config.calls_on_lan = !options.no_lan && !addr.ip().is_loopback();
@@ -173,7 +169,7 @@ fn bind(places: &Places, options: &Start) -> Result<MeshNode, Failure> {
 
 fn announce(
     printer: &Printer,
-    places: &Places,
+    paths: &Paths,
     node: &MeshNode,
     metrics: Option<String>,
 ) -> Result<(), Failure> {
@@ -189,7 +185,7 @@ fn announce(
     printer.note(&format!(
         "To add a node, copy the secret {1} to it and run: net-mesh node start --join {0}@{place}",
         node.entity_id(),
-        places.secret_file().display()
+        paths.secret_file().display()
     ));
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use net_commands::input::text_of;
 use net_commands::rpc::takes_calls;
-use net_commands::{Mesh, given_up, stop_signal};
+use net_commands::{Mesh, aborted_by_signal, stop_signal};
 use net_mesh_tools::limits::MESH_TOOLS_PATIENCE;
 use net_mesh_tools::{MeshTools, Selection};
 use net_node::caps::Predicate;
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::approvals::{self, Approved};
 use crate::args::{CallTool, Generate, ToolCommand, TypegenCommand};
 use crate::failure::{Exit, Failure, of_tool};
-use crate::places::{Places, create_folder};
+use crate::paths::{Paths, create_folder};
 use crate::print::{Column, Printer};
 
 const COLUMNS: &[Column] =
@@ -102,18 +102,18 @@ impl Offered {
     /// The tool with a name. Nodes that are slow are waited for only if the others do not have it.
     pub(crate) async fn find(&self, name: &str) -> Result<ToolId, Failure> {
         loop {
-            let next_look = self.host.next_look();
+            let next_scan = self.host.next_scan();
             let found = find(&self.all().await, name);
             if !found.as_ref().is_err_and(|failure| failure.exit == Exit::NotFound) {
                 return found;
             }
             match self.check_answers() {
                 Ok(()) => return found,
-                Err(Failure { exit, message }) if left(self.begun, self.timeout).is_zero() => {
+                Err(Failure { exit, message, .. }) if left(self.begun, self.timeout).is_zero() => {
                     return Err(Failure::new(exit, format!("no tool {name:?} found; {message}")));
                 }
                 Err(_) => {
-                    let _ = tokio::time::timeout(left(self.begun, self.timeout), next_look).await;
+                    let _ = tokio::time::timeout(left(self.begun, self.timeout), next_scan).await;
                 }
             }
         }
@@ -230,7 +230,7 @@ async fn watch(tools: &MeshTools, printer: &Printer) -> Result<(), Failure> {
 }
 
 pub(crate) async fn run(
-    places: &Places,
+    paths: &Paths,
     mesh: &Mesh,
     command: &ToolCommand,
     printer: &Printer,
@@ -245,11 +245,11 @@ pub(crate) async fn run(
             let arguments = arguments(options)?;
             tokio::select! {
                 ended = call(mesh, options, arguments, printer) => ended,
-                stopped = given_up() => stopped,
+                stopped = aborted_by_signal() => stopped,
             }
         }
         ToolCommand::Approve { tools, remove, from } => {
-            approvals::change(places, mesh, tools, remove, from, printer).await
+            approvals::change(paths, mesh, tools, remove, from, printer).await
         }
         ToolCommand::Watch { from } => {
             let tools = tools(mesh, from, None, MESH_TOOLS_PATIENCE).await?;

@@ -13,8 +13,8 @@ use net_types::UnixMillis;
 use serde_json::{Value, json};
 
 use crate::input::parse_time;
-use crate::operators::{Desk, Signer};
-use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
+use crate::operators::{AdminSession, Signer};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
 const COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -115,19 +115,19 @@ pub async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {
-        let mut desk = Desk::open(mesh, signer, printer).await?;
+        let mut session = AdminSession::open(mesh, signer, printer).await?;
         if matches!(command, AdminCommand::Ls) {
-            return ls(&desk, printer);
+            return ls(&session, printer);
         }
         let id = match node {
-            Some(text) => subject(mesh, &desk.admin(), text).await?,
+            Some(text) => subject(mesh, &session.admin(), text).await?,
             None => mesh.gate.node(),
         };
-        administer(mesh, &mut desk, (id, node), command, printer).await
+        administer(mesh, &mut session, (id, node), command, printer).await
     };
     tokio::select! {
         done = work => done,
-        stopped = given_up() => stopped,
+        stopped = aborted_by_signal() => stopped,
     }
 }
 
@@ -151,8 +151,8 @@ async fn subject(mesh: &Mesh, admin: &Admin, text: &str) -> Result<NodeId, Failu
 }
 
 /// Refuses to wait for moves that a freeze forbids.
-fn check_freeze(desk: &Desk<'_>, then: &str) -> Result<(), Failure> {
-    let Some(freeze) = desk.admin().conditions(net_clock::now()).0.freeze else { return Ok(()) };
+fn check_freeze(session: &AdminSession<'_>, then: &str) -> Result<(), Failure> {
+    let Some(freeze) = session.admin().conditions(net_clock::now()).0.freeze else { return Ok(()) };
     let message = format!(
         "{freeze}. Nothing can leave the node. {then}. End the freeze with `net-mesh ice thaw`"
     );
@@ -170,7 +170,7 @@ fn state_of(admin: &Admin, node: NodeId) -> &'static str {
 
 async fn administer(
     mesh: &Mesh,
-    desk: &mut Desk<'_>,
+    session: &mut AdminSession<'_>,
     (id, name): (NodeId, Option<&str>),
     command: &AdminCommand,
     printer: &Printer,
@@ -179,7 +179,7 @@ async fn administer(
     let done = |state: &str| printer.record(&json!({ "node": id.to_string(), "state": state }));
     match command {
         AdminCommand::Cordon => {
-            desk.command(Command::Cordon { node }, printer).await?;
+            session.command(Command::Cordon { node }, printer).await?;
             done("cordoned")
         }
         AdminCommand::Uncordon | AdminCommand::ExitMaintenance => {
@@ -189,8 +189,8 @@ async fn administer(
             } else {
                 Command::ExitMaintenance { node }
             };
-            desk.command(end, printer).await?;
-            let admin = desk.admin();
+            session.command(end, printer).await?;
+            let admin = session.admin();
             // After a drain the node takes no daemons until it is told, or starts again.
             if !admin.cordons().contains(&id) && reach(mesh, id, name).await.is_ok() {
                 match mesh.daemons().resume(id).await {
@@ -202,9 +202,9 @@ async fn administer(
             done(state_of(&admin, id))
         }
         AdminCommand::Drain(options) => {
-            check_freeze(desk, "Nothing was changed")?;
+            check_freeze(session, "Nothing was changed")?;
             reach(mesh, id, name).await?;
-            desk.command(Command::Cordon { node }, printer).await?;
+            session.command(Command::Cordon { node }, printer).await?;
             let left = mesh.daemons().drain(id, options.drain_for).await?;
             if left.is_empty() {
                 return done("drained");
@@ -220,11 +220,11 @@ async fn administer(
             let enter = Command::EnterMaintenance { node, for_ms, drain_ms };
             let is_there = reach(mesh, id, name).await.is_ok();
             if is_there {
-                check_freeze(desk, "Nothing was changed")?;
+                check_freeze(session, "Nothing was changed")?;
             }
-            desk.command(enter, printer).await?;
+            session.command(enter, printer).await?;
             if is_there {
-                empty(mesh, desk, id, options, printer).await?;
+                empty(mesh, session, id, options, printer).await?;
             } else {
                 printer.note(
                     "the node does not answer, so it is not known whether it still runs daemons or leads logs. Check \
@@ -250,8 +250,8 @@ async fn reach(mesh: &Mesh, id: NodeId, name: Option<&str>) -> Result<(), Failur
 }
 
 /// What a node has said about what stays there, if it is in maintenance.
-fn remaining(desk: &Desk<'_>, node: NodeId) -> Result<Option<Vec<Remaining>>, Failure> {
-    let found = desk.log.admin().maintenances().get(&node).map(|it| it.remaining.clone());
+fn remaining(session: &AdminSession<'_>, node: NodeId) -> Result<Option<Vec<Remaining>>, Failure> {
+    let found = session.log.admin().maintenances().get(&node).map(|it| it.remaining.clone());
     found.ok_or_else(|| Failure::other("another operator has ended the maintenance"))
 }
 
@@ -263,14 +263,14 @@ fn listed(remaining: &[Remaining]) -> String {
 /// Waits until a node in maintenance has given everything away.
 async fn empty(
     mesh: &Mesh,
-    desk: &mut Desk<'_>,
+    session: &mut AdminSession<'_>,
     node: NodeId,
     options: &MaintenanceOptions,
     printer: &Printer,
 ) -> Result<(), Failure> {
     let (begun, mut said) = (Instant::now(), String::new());
     loop {
-        if let Some(remaining) = remaining(desk, node)? {
+        if let Some(remaining) = remaining(session, node)? {
             if remaining.is_empty() {
                 return Ok(());
             }
@@ -281,14 +281,14 @@ async fn empty(
             );
             return Err(Failure::new(Exit::Timeout, message));
         }
-        check_freeze(desk, "It stays in maintenance")?;
+        check_freeze(session, "It stays in maintenance")?;
         if begun.elapsed() > options.drain_for + REPORT_TIME {
             let message = format!(
                 "the node {node} is in maintenance, and does not say whether it is empty. Check that it runs"
             );
             return Err(Failure::new(Exit::Timeout, message));
         }
-        if let Ok(entry) = tokio::time::timeout(LOOK, desk.log.next(None)).await {
+        if let Ok(entry) = tokio::time::timeout(LOOK, session.log.next(None)).await {
             entry?;
             continue;
         }
@@ -309,8 +309,8 @@ async fn progress(mesh: &Mesh, node: NodeId) -> String {
     format!("the node still leads {led} logs and runs {running} daemons")
 }
 
-fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
-    let admin = desk.admin();
+fn ls(session: &AdminSession<'_>, printer: &Printer) -> Result<(), Failure> {
+    let admin = session.admin();
     let row = |node: &NodeId| {
         let maintenance = admin.maintenances().get(node);
         let state = match maintenance {

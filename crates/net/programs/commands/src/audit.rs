@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::admin::clock;
 use crate::operators::unavailable;
-use crate::{Failure, Mesh, Printer, followed_enough};
+use crate::{Failure, Mesh, Printer, until_stopped};
 
 /// What `audit` takes.
 #[derive(Debug, Args)]
@@ -159,6 +159,6 @@ pub async fn run(mesh: &Mesh, options: &AuditOptions, printer: &Printer) -> Resu
     };
     tokio::select! {
         done = work => done,
-        stopped = followed_enough() => stopped,
+        stopped = until_stopped() => stopped,
     }
 }

@@ -14,7 +14,8 @@ use net_node::NodeId;
 use serde_json::{Value, json};
 
 use crate::input::unreadable;
-use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
+use crate::mesh::while_unreachable;
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
 pub use args::{BlobCommand, PutBlob, TransferCommand};
 
@@ -45,7 +46,7 @@ async fn watch<T>(
     let work = watch_bytes(printer.is_json(), progress, work);
     tokio::select! {
         done = work => Ok(done?),
-        stopped = given_up() => stopped.and_then(|()| Err(Failure::other("interrupted"))),
+        stopped = aborted_by_signal() => stopped.and_then(|()| Err(Failure::other("interrupted"))),
     }
 }
 
@@ -57,7 +58,10 @@ fn options(name: &str, replicas: Option<u8>) -> KeepOptions {
 pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Result<(), Failure> {
     let (blobs, progress) = mesh.blobs.watched();
     match command {
-        BlobCommand::Put(options) => put(&blobs, &progress, options, printer).await,
+        BlobCommand::Put(options) => {
+            let put = put(&blobs, &progress, options, printer).await;
+            put.map_err(|failure| while_unreachable("store the blob", failure))
+        }
         BlobCommand::Get { hash, out } => {
             let Some(out) = out.as_ref().filter(|out| out.as_os_str() != "-") else {
                 return watch(printer, &progress, blobs.get(*hash, stdout())).await.map(drop);

@@ -15,7 +15,7 @@ use net_types::limits::MAX_WASM_MODULE_BYTES;
 use serde_json::{Value, json};
 
 use crate::input::unreadable;
-use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
 pub use args::{DaemonCommand, RunDaemon};
 
@@ -29,7 +29,7 @@ const COLUMNS: &[Column] = &[
 ];
 /// Time between two looks at a daemon that changes.
 const LOOK: Duration = Duration::from_millis(100);
-/// Time for a change.
+/// Time for a change, unless --timeout says it.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Time for which the next node of a daemon may have a reason not to take it.
 const REFUSAL: Duration = Duration::from_secs(3);
@@ -74,26 +74,33 @@ async fn upload(mesh: &Mesh, name: &str, module: &Path) -> Result<String, Failur
     Ok(mesh.blobs.for_system().put(file, &options).await?.hash.to_string())
 }
 
-/// Looks at a daemon until something is true of it.
+/// Polls a daemon until something is true of it, for at most the time of `--timeout`.
 async fn until(
-    daemons: &Daemons,
+    mesh: &Mesh,
     name: &str,
     what: &str,
     is_done: impl Fn(&DaemonInfo) -> Result<bool, Failure>,
 ) -> Result<DaemonInfo, Failure> {
-    let begun = Instant::now();
-    loop {
-        let daemon = daemons.show(name).await?;
-        if is_done(&daemon)? {
-            return Ok(daemon);
+    let (daemons, time, mut reason) = (mesh.daemons(), mesh.work_time.unwrap_or(PATIENCE), None);
+    let poll = async {
+        loop {
+            let daemon = daemons.show(name).await?;
+            if is_done(&daemon)? {
+                return Ok(daemon);
+            }
+            reason = daemon.reason;
+            tokio::time::sleep(LOOK).await;
         }
-        if begun.elapsed() > PATIENCE {
-            let reason = daemon.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-            let message = format!("{what} after {} s{reason}", PATIENCE.as_secs());
-            return Err(Failure::new(Exit::Timeout, message));
-        }
-        tokio::time::sleep(LOOK).await;
-    }
+    };
+    let polled = tokio::time::timeout(time, poll).await;
+    polled.unwrap_or_else(|_| {
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let message = format!(
+            "{what} after {}{reason}. Allow more time with --timeout, or see: net-mesh daemon status {name}",
+            humantime::format_duration(time)
+        );
+        Err(Failure::new(Exit::Timeout, message))
+    })
 }
 
 /// Runs a command about daemons.
@@ -112,7 +119,7 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
             }
             DaemonCommand::Migrate { name, to } => {
                 let to = mesh.resolve(to).await?.entity_id.node_id();
-                migrate(&daemons, name, to, printer).await
+                migrate(mesh, &daemons, name, to, printer).await
             }
             DaemonCommand::Update { name, module } => {
                 daemons.show(name).await?;
@@ -127,22 +134,22 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                     }
                     Ok(daemon.program == program || !daemon.is_wanted)
                 };
-                until(&daemons, name, "the daemon still runs the old program", is_done).await?;
+                until(mesh, name, "the daemon still runs the old program", is_done).await?;
                 printer.record(&json!({ "name": name, "program": program }))
             }
             DaemonCommand::Stop { name } => {
                 daemons.stop(name).await?;
                 let is_stopped = |daemon: &DaemonInfo| Ok(daemon.phase == "stopped");
-                until(&daemons, name, "the daemon still runs", is_stopped).await.map(drop)
+                until(mesh, name, "the daemon still runs", is_stopped).await.map(drop)
             }
             DaemonCommand::Start { name } => {
                 daemons.start(name).await?;
-                until(&daemons, name, "the daemon does not run", runs).await.map(drop)
+                until(mesh, name, "the daemon does not run", runs).await.map(drop)
             }
             DaemonCommand::Scale { name, replicas, standbys } => {
                 daemons.scale(name, *replicas, *standbys).await?;
                 let is_done = |daemon: &DaemonInfo| Ok(!daemon.is_scaling || !daemon.is_wanted);
-                let scaled = until(&daemons, name, "the daemon has not changed", is_done).await?;
+                let scaled = until(mesh, name, "the daemon has not changed", is_done).await?;
                 if !scaled.is_wanted {
                     printer.note("the daemon is stopped. The change counts when it starts again");
                 }
@@ -156,7 +163,7 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
     };
     tokio::select! {
         done = work => done,
-        stopped = given_up() => stopped,
+        stopped = aborted_by_signal() => stopped,
     }
 }
 
@@ -173,6 +180,7 @@ fn runs(daemon: &DaemonInfo) -> Result<bool, Failure> {
 }
 
 async fn migrate(
+    mesh: &Mesh,
     daemons: &Daemons,
     name: &str,
     to: NodeId,
@@ -205,7 +213,7 @@ async fn migrate(
             false => Ok(false),
         }
     };
-    let moved = match until(daemons, name, "the daemon has not moved", is_there).await {
+    let moved = match until(mesh, name, "the daemon has not moved", is_there).await {
         Ok(moved) => moved,
         Err(failure) => {
             let shown = daemons.show(name).await.ok().filter(|daemon| daemon.target == Some(to.0));
@@ -240,7 +248,7 @@ async fn start(
     let new = NewDaemon { program, inputs, output, requires, replicas, standbys };
     daemons.run(&name, new).await?;
     let what = "no node runs the daemon";
-    printer.record(&shown(&until(daemons, &name, what, runs).await?))
+    printer.record(&shown(&until(mesh, &name, what, runs).await?))
 }
 
 async fn logs(

@@ -71,7 +71,7 @@ pub async fn run(mesh: &Mesh, program: &'static str, printer: &Printer) -> Resul
     })?;
     if printer.is_json() {
         let mut model = Model::new(program);
-        model.hear(0, Ok(first));
+        model.update(0, Ok(first));
         return printer.record(&to_json(&model));
     }
     if !stdout().is_terminal() {
@@ -79,6 +79,6 @@ pub async fn run(mesh: &Mesh, program: &'static str, printer: &Printer) -> Resul
         return Err(Failure::usage(text));
     }
     let mut signals = stop_signals()?;
-    let shown = net_deck::run(asked, program, async move { signals.come().await });
+    let shown = net_deck::run(asked, program, async move { signals.recv().await });
     shown.await.map_err(|error| Failure::other(format!("cannot use the terminal: {error}")))
 }

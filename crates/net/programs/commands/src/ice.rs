@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use crate::admin::{clock, millis, parse_up_to};
 use crate::audit::words;
 use crate::input::confirm;
-use crate::operators::{Desk, Signer};
-use crate::{Column, Exit, Failure, Mesh, Printer, given_up};
+use crate::operators::{AdminSession, Signer};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
 const COLUMNS: &[Column] =
     &[("ID", "id"), ("WHAT", "what"), ("BY", "by"), ("STATE", "state"), ("UNTIL", "until")];
@@ -90,7 +90,7 @@ pub async fn run(
     if let IceCommand::Freeze(options) = command {
         let seen = tokio::select! {
             seen = preview(mesh) => seen?,
-            stopped = given_up() => return stopped,
+            stopped = aborted_by_signal() => return stopped,
         };
         if options.preview {
             return printer.record(&seen);
@@ -101,32 +101,32 @@ pub async fn run(
             confirm("Freeze the mesh?")?;
         }
     }
-    let mut desk = match Desk::open(mesh, signer, printer).await {
+    let mut session = match AdminSession::open(mesh, signer, printer).await {
         Err(failure) if matches!(command, IceCommand::Ls) => {
             return Err(ls_of_node(mesh, failure, printer).await);
         }
-        desk => desk?,
+        session => session?,
     };
     match command {
         IceCommand::Freeze(options) => {
             let (reason, ttl_ms) = (options.reason.clone(), millis(options.ttl));
-            if desk.command(Command::Freeze { reason, ttl_ms }, printer).await? {
-                return state(&desk, printer);
+            if session.command(Command::Freeze { reason, ttl_ms }, printer).await? {
+                return state(&session, printer);
             }
             Ok(())
         }
-        IceCommand::Thaw => match desk.command(Command::Thaw {}, printer).await? {
-            true => state(&desk, printer),
+        IceCommand::Thaw => match session.command(Command::Thaw {}, printer).await? {
+            true => state(&session, printer),
             false => Ok(()),
         },
-        IceCommand::Ls => ls(&desk, printer),
-        IceCommand::Sign { id, yes } => sign(&mut desk, id, *yes, printer).await,
+        IceCommand::Ls => ls(&session, printer),
+        IceCommand::Sign { id, yes } => sign(&mut session, id, *yes, printer).await,
     }
 }
 
 /// Says whether the mesh is frozen.
-fn state(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
-    let (conditions, _) = desk.admin().conditions(net_clock::now());
+fn state(session: &AdminSession<'_>, printer: &Printer) -> Result<(), Failure> {
+    let (conditions, _) = session.admin().conditions(net_clock::now());
     printer.record(&match &conditions.freeze {
         Some(freeze) => json!({
             "state": "frozen", "reason": freeze.reason, "by": author(&freeze.by, printer),
@@ -223,8 +223,8 @@ async fn ls_of_node(mesh: &Mesh, failure: Failure, printer: &Printer) -> Failure
     Failure { message, ..failure }
 }
 
-fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
-    let admin = desk.admin();
+fn ls(session: &AdminSession<'_>, printer: &Printer) -> Result<(), Failure> {
+    let admin = session.admin();
     let (conditions, _) = admin.conditions(net_clock::now());
     let frozen =
         conditions.freeze.iter().map(|it| frozen_row(&it.reason, &it.by, it.until, printer));
@@ -243,9 +243,14 @@ fn ls(desk: &Desk<'_>, printer: &Printer) -> Result<(), Failure> {
 }
 
 /// Signs a waiting command.
-async fn sign(desk: &mut Desk<'_>, id: &str, yes: bool, printer: &Printer) -> Result<(), Failure> {
+async fn sign(
+    session: &mut AdminSession<'_>,
+    id: &str,
+    yes: bool,
+    printer: &Printer,
+) -> Result<(), Failure> {
     let is_meant = |entry: &EntryId| !id.is_empty() && entry.to_string().starts_with(id);
-    let admin = desk.admin();
+    let admin = session.admin();
     let waiting = admin.waiting().filter(|(entry, ..)| is_meant(entry));
     let found = waiting.map(|(entry, waiting, by)| (entry, waiting.command.clone(), by.to_owned()));
     let [(entry, command, by)] = &found.collect::<Vec<_>>()[..] else {
@@ -257,6 +262,6 @@ async fn sign(desk: &mut Desk<'_>, id: &str, yes: bool, printer: &Printer) -> Re
     if !yes {
         confirm(&format!("{by} wants to {what}. Sign this?"))?;
     }
-    desk.command(Command::Sign { entry: entry.0.to_vec().into() }, printer).await?;
+    session.command(Command::Sign { entry: entry.0.to_vec().into() }, printer).await?;
     printer.record(&json!({ "id": entry.to_string(), "what": what, "state": "done" }))
 }

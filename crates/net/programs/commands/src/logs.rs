@@ -11,13 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_node::NodeId;
 use net_redex::limits::MAX_LOG_EVENT_BYTES;
-use net_redex::{Brief, Event, Log, Logs, LogsError, Position, Settings};
+use net_redex::{Event, Log, LogSummary, Logs, LogsError, Position, Settings};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::millis;
 use crate::input::{confirm, read_file, stdin_lines, text_or_base64, unreadable};
-use crate::{Column, Exit, Failure, Mesh, Printer, followed_enough, given_up};
+use crate::mesh::while_unreachable;
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, until_stopped};
 
 pub use args::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
 
@@ -50,7 +51,11 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
     let done = async {
         match command {
             LogCommand::Create(options) => create(&logs, options, printer).await,
-            LogCommand::Append(options) => append(&logs, options, printer).await,
+            LogCommand::Append(options) => {
+                let what = format!("append to the log {}", options.log);
+                let appended = append(&logs, options, printer).await;
+                appended.map_err(|failure| while_unreachable(&what, failure))
+            }
             LogCommand::Tail(options) => tail(&logs, options, printer).await,
             LogCommand::Ls { prefix } => ls(&logs, prefix, printer).await,
             LogCommand::Status { log } => status(&logs, log, printer).await,
@@ -81,13 +86,13 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
         done = done => done,
         // Readers are stopped by people; all else has then not done what it was asked for.
         stopped = async {
-            if matches!(command, LogCommand::Tail(_)) { followed_enough().await } else { given_up().await }
+            if matches!(command, LogCommand::Tail(_)) { until_stopped().await } else { aborted_by_signal().await }
         } => stopped,
     }
 }
 
 /// Prints a table of logs.
-pub fn table(logs: &[Brief], printer: &Printer) -> Result<(), Failure> {
+pub fn table(logs: &[LogSummary], printer: &Printer) -> Result<(), Failure> {
     let mut columns = COLUMNS.to_vec();
     // Only its id finds a log that has lost its name.
     if logs.iter().any(|log| log.is_nameless) {
@@ -133,7 +138,7 @@ fn node(id: Option<u64>) -> Value {
     json!(id.map(|id| NodeId(id).to_string()))
 }
 
-fn brief(log: &Brief) -> Value {
+fn brief(log: &LogSummary) -> Value {
     // Only a leader knows which events a majority has.
     let known = |number: u64| log.leader.map(|_| number);
     json!({
@@ -228,7 +233,7 @@ async fn append(logs: &Logs, options: &AppendLog, printer: &Printer) -> Result<(
     };
     let sent = tokio::select! {
         sent = sent => sent,
-        stopped = given_up() => stopped,
+        stopped = aborted_by_signal() => stopped,
     };
     printer.record(&json!({ "log": log.name(), "appended": count, "first": first }))?;
     sent
@@ -307,6 +312,9 @@ async fn status(logs: &Logs, name: &str, printer: &Printer) -> Result<(), Failur
         log["moves_to"] = json!(next);
     }
     log["min_in_sync"] = json!(found.log.manifest.needed());
+    if let Some(team) = &found.log.manifest.team {
+        log["team"] = json!(team);
+    }
     for (key, value) in [
         ("keep_events", settings.keep_events),
         ("keep_bytes", settings.keep_bytes),

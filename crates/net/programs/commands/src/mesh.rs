@@ -13,7 +13,7 @@ use net_redex::{Gate, Logs};
 use serde_json::Value;
 
 use crate::{Exit, Failure};
-use net_host::questions::{QUESTIONS, Question};
+use net_host::questions::{QUESTIONS, Query};
 
 /// Time to wait for answers, unless --timeout says it.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,14 +40,14 @@ impl Mesh {
         let gate = gate.into();
         let blobs = Blobs::through(&node, gate.node());
         // A piece may have to be copied over a slow line.
-        let blobs = timeout.map_or(blobs.clone(), |time| blobs.patience(time));
+        let blobs = timeout.map_or(blobs.clone(), |time| blobs.with_timeout(time));
         let (work_time, names) = (timeout, BTreeMap::new());
         Self { node, gate, timeout: timeout.unwrap_or(TIMEOUT), work_time, blobs, names }
     }
 
     /// The logs of the mesh, as the node finds them.
     pub fn logs(&self) -> Logs {
-        Logs::through(&self.node, self.gate.clone()).patience(self.timeout)
+        Logs::through(&self.node, self.gate.clone()).with_timeout(self.timeout)
     }
 
     /// The daemons of the mesh, as the node finds them.
@@ -73,7 +73,7 @@ impl Mesh {
     }
 
     /// Asks the node.
-    pub async fn ask(&self, question: Question) -> Result<Value, Failure> {
+    pub async fn ask(&self, question: Query) -> Result<Value, Failure> {
         let body = serde_json::to_vec(&question).map_err(|e| Failure::other(e.to_string()))?;
         let reply = self.call(self.gate.node(), QUESTIONS, body.into()).await?;
         serde_json::from_slice(&reply.body)
@@ -82,7 +82,7 @@ impl Mesh {
 
     /// The names of the machines, by the ids of their nodes. Nodes of older versions know none.
     pub async fn machines(&self) -> BTreeMap<String, String> {
-        let machines = self.ask(Question::Machines).await.unwrap_or_default();
+        let machines = self.ask(Query::Machines).await.unwrap_or_default();
         let machines = machines.as_object().into_iter().flatten();
         machines.filter_map(|(id, name)| Some((id.clone(), name.as_str()?.to_owned()))).collect()
     }
@@ -92,7 +92,7 @@ impl Mesh {
         let (mut rows, mut from) = (Vec::new(), String::new());
         loop {
             let only = only.map(str::to_owned);
-            let mut page = self.ask(Question::Offers { only, from }).await?;
+            let mut page = self.ask(Query::Offers { only, from }).await?;
             if let Some(error) = page["error"].as_str() {
                 return Err(Failure::usage(error));
             }
@@ -110,7 +110,7 @@ impl Mesh {
         if let Some(named) = self.names.get(text) {
             return Ok(PeerAddr { relays: self.relays(), ..named.clone() });
         }
-        let members = self.ask(Question::Members).await?;
+        let members = self.ask(Query::Members).await?;
         let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
         let begins = |member: &&Value| {
             ["node", "identity"].iter().any(|key| {
@@ -172,4 +172,13 @@ impl Mesh {
             Err(_) => Err(Failure::new(Exit::NotConnected, format!("{id} does not answer"))),
         }
     }
+}
+
+/// Says what failed, if the failure says only that a node is away.
+pub(crate) fn while_unreachable(what: &str, failure: Failure) -> Failure {
+    let message = match failure.exit {
+        Exit::NotConnected => format!("cannot {what}: {failure}"),
+        _ => return failure,
+    };
+    Failure { message, ..failure }
 }

@@ -69,7 +69,7 @@ pub struct Signer {
 }
 
 /// The admin log, and who appends to it.
-pub(crate) struct Desk<'a> {
+pub(crate) struct AdminSession<'a> {
     pub(crate) log: AdminLog,
     signer: &'a Signer,
     node: NodeId,
@@ -91,7 +91,7 @@ pub(crate) fn unavailable(log: &str, error: LogsError) -> Failure {
     Failure { message, ..error.into() }
 }
 
-impl<'a> Desk<'a> {
+impl<'a> AdminSession<'a> {
     /// Reads the log, and prints its warnings.
     pub(crate) async fn open(
         mesh: &Mesh,
@@ -121,7 +121,7 @@ impl<'a> Desk<'a> {
         let applied = self.log.command(&self.signer.keys, self.node, command).await;
         let Applied { id, verdict, .. } =
             applied.map_err(|error| match unavailable(ADMIN_LOG, error) {
-                Failure { exit: Exit::Timeout, message } => Failure::new(
+                Failure { exit: Exit::Timeout, message, .. } => Failure::new(
                     Exit::Timeout,
                     format!("the command may still take effect; {message}"),
                 ),
@@ -182,14 +182,14 @@ pub async fn run(
     command: &OperatorCommand,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let mut desk = Desk::open(mesh, signer, printer).await?;
+    let mut session = AdminSession::open(mesh, signer, printer).await?;
     match command {
         OperatorCommand::Add { name, key } => {
             let add = Command::AddOperator { name: name.clone(), key: *key };
-            if !desk.command(add, printer).await? {
+            if !session.command(add, printer).await? {
                 return Ok(());
             }
-            if desk.admin().operators().len() == 2 {
+            if session.admin().operators().len() == 2 {
                 printer.note(
                     "from now on, two operators must sign `ice` commands and changes of operators. Add a third one: with \
                      two, a lost key blocks these commands for 24 hours",
@@ -198,7 +198,7 @@ pub async fn run(
             printer.record(&json!({ "operator": name, "key": key.to_string() }))
         }
         OperatorCommand::Ls => {
-            let admin = desk.admin();
+            let admin = session.admin();
             let operators = admin.operators();
             if operators.is_empty() {
                 printer.note(
@@ -211,18 +211,18 @@ pub async fn run(
             printer.table(&operators.keys().map(|name| row(&admin, name)).collect(), COLUMNS)
         }
         OperatorCommand::Rm { name, lost: true } => {
-            desk.command(Command::LoseOperator { name: name.clone() }, printer).await?;
+            session.command(Command::LoseOperator { name: name.clone() }, printer).await?;
             printer.note(&format!(
                 "{name} stays an operator for 24 hours. Any operator can cancel the removal with `operator keep {name}`"
             ));
-            printer.record(&row(&desk.admin(), name))
+            printer.record(&row(&session.admin(), name))
         }
         OperatorCommand::Keep { name } => {
-            desk.command(Command::KeepOperator { name: name.clone() }, printer).await?;
-            printer.record(&row(&desk.admin(), name))
+            session.command(Command::KeepOperator { name: name.clone() }, printer).await?;
+            printer.record(&row(&session.admin(), name))
         }
         OperatorCommand::Rm { name, lost: false } => {
-            match desk.command(Command::RemoveOperator { name: name.clone() }, printer).await? {
+            match session.command(Command::RemoveOperator { name: name.clone() }, printer).await? {
                 true => printer.record(&json!({ "operator": name, "removed": true })),
                 false => Ok(()),
             }

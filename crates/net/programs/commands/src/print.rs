@@ -1,9 +1,10 @@
 //! Prints results as text or JSON.
 //!
 //! Invariants: JSON is the answer of the node, with stable keys; text shows a part of it in columns. Text from
-//! other nodes cannot control the terminal: [`visible`] escapes all output but events for a file or another
-//! program.
+//! other nodes cannot control the terminal: [`visible`] escapes all output but events and values for a file or
+//! another program.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
@@ -13,13 +14,36 @@ use net_node::NodeId;
 use net_types::visible;
 use serde_json::{Value, json};
 
-use crate::{Exit, Failure};
+use crate::Failure;
 
 /// A column: its title and the key of its values.
 pub type Column = (&'static str, &'static str);
 
 /// Characters of a cell in a table; --json prints all.
 const MAX_CELL_CHARS: usize = 200;
+
+/// The result of a command for people.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Text {
+    /// Lines, the last one without its end.
+    Lines(String),
+    /// Bytes as they are. On a terminal a line end is added.
+    Raw(Vec<u8>),
+    /// Nothing.
+    Nothing,
+    /// Nothing more, with `--json` neither: the result was written as it came.
+    Written,
+}
+
+impl Text {
+    /// Lines, or nothing if there are none.
+    pub fn lines(lines: &[String]) -> Self {
+        match lines {
+            [] => Self::Nothing,
+            _ => Self::Lines(lines.join("\n")),
+        }
+    }
+}
 
 /// How to print.
 #[derive(Clone)]
@@ -179,29 +203,43 @@ impl Printer {
         }
     }
 
-    /// Says why a command failed, and gives the exit code.
-    pub fn failure(&self, failure: &Failure) -> ExitCode {
-        report(self.is_json, failure.exit, failure.exit.name(), &failure.message)
+    /// A result that the command has laid out itself: `json` as one line, or else the text.
+    pub fn result(&self, json: &Value, text: &Text) -> Result<(), Failure> {
+        write_out(&self.rendered(json, text, std::io::stdout().is_terminal())).map(drop)
+    }
+
+    fn rendered<'t>(&self, json: &Value, text: &'t Text, is_terminal: bool) -> Cow<'t, [u8]> {
+        let line = |text: &str| format!("{}\n", visible(text)).into_bytes().into();
+        match text {
+            Text::Written => Cow::default(),
+            _ if self.is_json => line(&json.to_string()),
+            Text::Nothing => Cow::default(),
+            Text::Lines(lines) => line(lines),
+            Text::Raw(bytes) if is_terminal => {
+                line(&String::from_utf8_lossy(bytes.strip_suffix(b"\n").unwrap_or(bytes)))
+            }
+            Text::Raw(bytes) => bytes.into(),
+        }
+    }
+
+    /// Says why a command failed, for people or as one JSON document, and gives the exit code.
+    pub fn failure(&self, Failure { exit, code, message }: &Failure) -> ExitCode {
+        if self.is_json {
+            say(&json!({ "status": "error", "code": code, "message": message }).to_string());
+        } else {
+            let has_colours = stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+            let word = if has_colours { "\x1b[1;31merror:\x1b[0m" } else { "error:" };
+            // Nothing can be said if even that fails.
+            let _ = writeln!(stderr(), "{word} {}", visible(message));
+        }
+        ExitCode::from(exit.code())
     }
 }
 
-/// Says why a command failed, for people or as one JSON document, and gives the exit code. `code` is a stable
-/// word for programs.
-pub fn report(is_json: bool, exit: Exit, code: &str, message: &str) -> ExitCode {
-    if is_json {
-        say(&json!({ "status": "error", "code": code, "message": message }).to_string());
-    } else {
-        let has_colours = stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        let word = if has_colours { "\x1b[1;31merror:\x1b[0m" } else { "error:" };
-        // Nothing can be said if even that fails.
-        let _ = writeln!(stderr(), "{word} {}", visible(message));
-    }
-    ExitCode::from(exit.code())
-}
-
-fn say(text: &str) {
-    // Nothing can be said if even that fails.
-    let _ = writeln!(stderr(), "{}", visible(text));
+/// Writes a line to stderr, also with `--json` and `--quiet`.
+pub fn say(text: &str) {
+    // One write, so that the lines of several processes do not mix. Nothing can be said if even that fails.
+    let _ = stderr().write_all(format!("{}\n", visible(text)).as_bytes());
 }
 
 /// Writes text to stdout. Returns false when what reads it has ended.
@@ -215,7 +253,7 @@ fn write_out(bytes: &[u8]) -> Result<bool, Failure> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Failure::other(format!("cannot write to stdout: {error}"))),
+        Err(error) => Err(Failure::output(error)),
     }
 }
 
@@ -285,6 +323,27 @@ pub fn shown(key: &str, value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn printed(is_json: bool, text: Text, is_terminal: bool) -> Vec<u8> {
+        Printer::new(is_json).rendered(&json!({ "a": 1 }), &text, is_terminal).into_owned()
+    }
+
+    #[test]
+    fn bytes_are_written_as_they_are_unless_a_person_reads_them() {
+        assert_eq!(printed(false, Text::Raw(vec![0xff]), false), [0xff]);
+        assert_eq!(printed(false, Text::Raw(b"v".to_vec()), true), b"v\n");
+        assert_eq!(printed(false, Text::Raw(b"v\n".to_vec()), true), b"v\n");
+        assert_eq!(printed(false, Text::Raw(vec![]), false), b"");
+        assert_eq!(printed(false, Text::Raw(b"\x1b[2J".to_vec()), false), b"\x1b[2J");
+        assert_eq!(printed(false, Text::Raw(b"\x1b[2J".to_vec()), true), b"\\u001b[2J\n");
+    }
+
+    #[test]
+    fn json_is_one_document_whatever_the_text() {
+        for text in [Text::Nothing, Text::Lines("x".into()), Text::Raw(vec![1])] {
+            assert_eq!(printed(true, text, true), b"{\"a\":1}\n");
+        }
+    }
 
     #[test]
     fn a_negative_delay_is_shown_as_being_ahead() {

@@ -13,7 +13,7 @@ use net_node::{Client, RpcError, Status};
 use serde_json::{Value, json};
 
 use crate::input::text_of;
-use crate::{Column, Exit, Failure, Mesh, Printer, given_up, stop_signal};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, stop_signal};
 
 pub use args::{Call, RpcCommand};
 
@@ -144,7 +144,7 @@ pub async fn run(mesh: &Mesh, command: &RpcCommand, printer: &Printer) -> Result
             let request = request(options)?;
             tokio::select! {
                 ended = call(mesh, options, request, printer) => ended,
-                stopped = given_up() => stopped,
+                stopped = aborted_by_signal() => stopped,
             }
         }
         RpcCommand::Stream(options) => {

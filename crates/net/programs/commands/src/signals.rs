@@ -18,7 +18,7 @@ pub fn stop_signals() -> Result<StopSignals, Failure> {
 
 /// Waits until the process is told to stop. From then on, a second Ctrl-C ends it at once.
 pub async fn stop_signal() -> Result<(), Failure> {
-    stop_signals()?.come().await;
+    stop_signals()?.recv().await;
     Ok(())
 }
 
@@ -49,7 +49,7 @@ pub async fn output_closed() {
 }
 
 /// Waits until a command that follows events is to end: it is told to stop, or its output is not read any more.
-pub async fn followed_enough() -> Result<(), Failure> {
+pub async fn until_stopped() -> Result<(), Failure> {
     tokio::select! {
         stopped = stop_signal() => stopped,
         () = output_closed() => Ok(()),
@@ -58,7 +58,7 @@ pub async fn followed_enough() -> Result<(), Failure> {
 
 /// Waits until the process is told to stop, which is a failure: the command has not finished. The caller then
 /// drops its calls, so that nodes stop working on them.
-pub async fn given_up() -> Result<(), Failure> {
+pub async fn aborted_by_signal() -> Result<(), Failure> {
     stop_signal().await?;
     Err(Failure::other("stopped before the command finished"))
 }

@@ -53,7 +53,7 @@ pub(crate) fn failures(mesh: &Mesh, program: &str) -> Vec<Failure> {
         }
     }
     all.extend(mesh.logs.iter().filter_map(|log| of_log(mesh, log, program)));
-    for daemon in mesh.daemons.iter().filter(|it| !it.is_fine() && !is_moving(mesh, it)) {
+    for daemon in mesh.daemons.iter().filter(|it| !it.is_healthy() && !is_moving(mesh, it)) {
         let reason = daemon.reason.as_deref().unwrap_or_default();
         // It has begun to start, which takes a moment.
         if daemon.phase == "starting" && reason.is_empty() {

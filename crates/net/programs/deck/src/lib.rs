@@ -162,7 +162,7 @@ pub async fn run(
                 next_frame = Instant::now();
             }
             Some(answer) = answers.recv() => {
-                model.hear(net_clock::now().0, answer);
+                model.update(net_clock::now().0, answer);
                 next_frame = news_at;
             }
             detail = next_detail(&mut opened) => {

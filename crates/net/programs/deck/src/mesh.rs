@@ -13,7 +13,7 @@ use crate::text::natural;
 /// Digits of a node id that people see, unless two nodes share them.
 const ID_DIGITS: usize = 4;
 
-/// How a node is.
+/// A node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Ok,

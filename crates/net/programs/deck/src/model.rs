@@ -159,7 +159,7 @@ impl Model {
     }
 
     /// Takes a new answer about the mesh, or the reason for which there is none.
-    pub fn hear(&mut self, now_ms: u64, answer: Result<Overview, String>) {
+    pub fn update(&mut self, now_ms: u64, answer: Result<Overview, String>) {
         self.now_ms = now_ms;
         match answer {
             Ok(overview) => {

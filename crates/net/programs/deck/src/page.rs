@@ -146,7 +146,7 @@ fn of_daemon(model: &Model, page: &Page, name: &str, facts: &mut Sheet, lines: &
                 (None, Some(to)) => format!(", starts on {}", mesh.name(to)),
                 (None, None) => String::new(),
             };
-            let tone = if daemon.is_fine() { Tone::Good } else { Tone::Bad };
+            let tone = if daemon.is_healthy() { Tone::Good } else { Tone::Bad };
             facts.fact("State", &format!("{}{place}", daemon.phase), tone);
             if let Some(reason) = &daemon.reason {
                 facts.fact("Reason", reason, Tone::Plain);
@@ -182,7 +182,7 @@ fn of_log(model: &Model, page: &Page, id: &str, facts: &mut Sheet, lines: &mut S
         Some(log) => {
             facts.fact("Leader", &mesh.name(log.leader), Tone::Plain);
             let (there, all) = (log.row.in_contact, log.row.members.len());
-            let tone = if log.row.is_fine() { Tone::Good } else { Tone::Bad };
+            let tone = if log.row.is_healthy() { Tone::Good } else { Tone::Bad };
             facts.fact("Replicas", &format!("{there} of {all} answer"), tone);
             if let Some(fault) = &log.row.fault {
                 facts.fact("Problem", fault, Tone::Bad);

@@ -68,7 +68,7 @@ pub(crate) fn rows(model: &Model, view: View) -> Vec<Row> {
                 };
                 let tone = match daemon.phase.as_str() {
                     "running" => Tone::Good,
-                    "stopped" if daemon.is_fine() => Tone::Plain,
+                    "stopped" if daemon.is_healthy() => Tone::Plain,
                     "starting" => Tone::Busy,
                     _ => Tone::Bad,
                 };

@@ -107,6 +107,7 @@ impl From<LogsError> for Error {
                 "`net-mesh node start` starts a node that stores logs, and so does a program that gives a storage folder",
             ),
             LogsError::Storage(_) => (ErrorKind::Internal, ""),
+            LogsError::ShareFull(_) => (ErrorKind::Unavailable, ""),
             LogsError::UnderReplicated { .. }
             | LogsError::NotLeader { .. }
             | LogsError::DiskFull
@@ -203,7 +204,7 @@ fn told(changes: Changes) -> impl Stream<Item = Result<u64, Error>> + Send + 'st
     stream::unfold(changes, |mut changes| async { Some((Ok(changes.next().await?), changes)) })
 }
 
-/// The tasks of the mesh. What is read has everything that any node wrote before.
+/// The tasks of the mesh. A read sees everything that any node wrote before.
 pub(crate) struct OpenTasks(pub(crate) Arc<NetDb>);
 
 operations! {
@@ -243,7 +244,7 @@ operations! {
     }
 }
 
-/// The memories of the mesh. What is read has everything that any node wrote before.
+/// The memories of the mesh. A read sees everything that any node wrote before.
 pub(crate) struct OpenMemories(pub(crate) Arc<NetDb>);
 
 operations! {

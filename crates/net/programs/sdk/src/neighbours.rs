@@ -50,7 +50,7 @@ impl Neighbours {
         let end = Instant::now() + CONNECT_TIME;
         loop {
             // The node that was there at first may end meanwhile.
-            self.look()?;
+            self.scan()?;
             let has_session = |entity: &EntityId| self.mesh.has_session(entity.node_id());
             if self.door.is_some() || self.known.keys().any(has_session) {
                 return Ok(());
@@ -72,13 +72,13 @@ impl Neighbours {
         loop {
             let is_new = begun.elapsed() < FIRST_LOOKS_TIME;
             tokio::time::sleep(if is_new { FIRST_LOOK_INTERVAL } else { LOOK_INTERVAL }).await;
-            if let Err(error) = self.look() {
+            if let Err(error) = self.scan() {
                 tracing::warn!(%error, "other programs do not find this node");
             }
         }
     }
 
-    fn look(&mut self) -> Result<(), Error> {
+    fn scan(&mut self) -> Result<(), Error> {
         let own = self.mesh.entity_id();
         let running = self.machine.running().into_iter().map(|it| (it.identity, it.addr));
         let running: BTreeMap<_, _> = running.filter(|(entity, _)| *entity != own).collect();

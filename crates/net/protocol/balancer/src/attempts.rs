@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use net_types::Instant;
+use net_types::{Backoff, Instant};
 
 use crate::limits::{MAX_CALL_ATTEMPTS, MAX_RETRY_PAUSE, RETRY_PAUSE};
 
@@ -139,9 +139,8 @@ impl Attempts {
         }
         // Another provider can be asked at once. One that may be overloaded gets time.
         let is_soon = failure != Failure::Uncertain || self.plan.hedge_after.is_some();
-        let pause = (RETRY_PAUSE * (1 << (self.started - 1))).min(MAX_RETRY_PAUSE);
-        let share = 0.5 + (random >> 11) as f64 / (1u64 << 54) as f64;
-        let at = if is_soon { now } else { now + pause.mul_f64(share) };
+        let mut backoff = Backoff::new((RETRY_PAUSE, MAX_RETRY_PAUSE)).after(self.started - 1);
+        let at = if is_soon { now } else { now + backoff.jittered(random) };
         self.next_at = Some(self.next_at.map_or(at, |next| next.min(at)));
     }
 }

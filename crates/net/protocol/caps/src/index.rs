@@ -57,12 +57,12 @@ impl Value {
 
 /// What nodes say with one key.
 #[derive(Debug, Default)]
-struct Said {
+struct KeyEntries {
     by: Slots,
     values: BTreeMap<Value, Slots>,
 }
 
-impl Said {
+impl KeyEntries {
     fn numbers(&self, (low, high): &Range<f64>) -> impl Iterator<Item = &Slots> {
         let low = match low {
             Bound::Included(number) => place(*number),
@@ -87,7 +87,7 @@ pub struct CapabilityIndex {
     nodes: Vec<(NodeId, Arc<CapabilitySet>)>,
     free: Vec<u16>,
     taken: Bits,
-    tags: BTreeMap<Box<str>, Said>,
+    tags: BTreeMap<Box<str>, KeyEntries>,
     metadata: BTreeMap<Box<str>, Slots>,
     bytes: usize,
     max_bytes: usize,
@@ -288,7 +288,7 @@ impl CapabilityIndex {
             }
             Predicate::Item(OneItem { of, .. }) => {
                 let mut found = self.with_items(of).unwrap_or_else(|| self.taken.clone());
-                self.look(&mut found, |set| predicate.matches(set));
+                self.retain_matching(&mut found, |set| predicate.matches(set));
                 found
             }
         }
@@ -314,7 +314,7 @@ impl CapabilityIndex {
     }
 
     /// Leaves the nodes whose sets pass.
-    fn look(&self, found: &mut Bits, passes: impl Fn(&CapabilitySet) -> bool) {
+    fn retain_matching(&self, found: &mut Bits, passes: impl Fn(&CapabilitySet) -> bool) {
         let places: Vec<_> = found.iter().collect();
         for place in places.into_iter().filter(|place| !passes(self.set(*place))) {
             found.remove(place);
@@ -334,7 +334,7 @@ impl CapabilityIndex {
                 break;
             }
             if count * LOOK_STEPS < steps {
-                self.look(&mut found, |set| predicate.matches(set));
+                self.retain_matching(&mut found, |set| predicate.matches(set));
             } else {
                 found.keep(&self.select(predicate));
             }
@@ -346,7 +346,7 @@ impl CapabilityIndex {
         let mut found = Bits::default();
         let look = |slots: &Slots, found: &mut Bits| {
             slots.add_to(found);
-            self.look(found, |set| clause.matches(set, None));
+            self.retain_matching(found, |set| clause.matches(set, None));
         };
         if clause.source == Source::Metadata {
             if let Some(slots) = self.metadata.get(&*clause.key.text) {

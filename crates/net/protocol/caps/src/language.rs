@@ -57,7 +57,7 @@ pub enum Problem {
     TooDeep,
 }
 
-/// What is wrong with a text, and where.
+/// The mistake in a predicate, and its position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {at}: {problem}")]
 pub struct BadPredicate {

@@ -25,12 +25,12 @@ pub struct Candidate<'a> {
     pub free: f32,
 }
 
-type Concern<'a> = Box<dyn Fn(&Candidate<'_>) -> Option<f32> + 'a>;
+type Scorer<'a> = Box<dyn Fn(&Candidate<'_>) -> Option<f32> + 'a>;
 
 /// What matters for a choice.
 #[derive(Default)]
 pub struct Placement<'a> {
-    concerns: Vec<Concern<'a>>,
+    concerns: Vec<Scorer<'a>>,
 }
 
 impl<'a> Placement<'a> {

@@ -11,7 +11,7 @@ use crate::set::CapabilitySet;
 use crate::tag::{Axis, Key, Tag, general};
 use crate::typed::{Accelerator, Gpu, Hardware, Limits, Model, Software, Tool, UNKNOWN};
 
-/// What the values of a key are.
+/// The type of a key's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// There are none.
@@ -157,8 +157,8 @@ pub enum Finding {
     MuchMetadata(usize),
 }
 
-/// What is wrong with a set, and what may be. Sets with errors can be used all the same; what is wrong in them
-/// is not found by those who search for it as the schema says.
+/// The errors and warnings of a set. Sets with errors remain usable, but a search that follows the schema does
+/// not find their wrong entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// What is wrong.

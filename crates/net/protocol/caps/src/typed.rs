@@ -230,13 +230,13 @@ part! {
         model: String = 11 "model",
         /// How many; 1 if it does not say.
         count: Option<u64> = 12 "count",
-        /// Memory that each has for itself; GB.
+        /// Dedicated memory of each GPU; GB.
         vram_gb: Option<Amount> = 13 "vram_gb",
-        /// Memory of the system that each can use; GB.
+        /// System memory that each GPU can use; GB.
         shared_gb: Option<Amount> = 14 "shared_gb",
         /// Tenths of 10^12 operations of 16 bits per second, each.
         fp16_tflops_x10: Option<u64> = 15 "fp16_tflops_x10",
-        /// Memory of its own that is free on the one that has most; GB.
+        /// Most free memory on one GPU; GB.
         free_gb: Option<u64> = 16 "free_gb",
     }
 }

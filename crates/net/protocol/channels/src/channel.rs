@@ -20,7 +20,7 @@ use net_wire::limits::{HEADER_BYTES, MAX_PAYLOAD_BYTES};
 
 use crate::frame::{Chain, FrameBuilder};
 use crate::limits::{CHANNEL_ABSENCE, MAX_CHANNEL_QUEUE_BYTES};
-use crate::links::{OWN_SESSION, Place};
+use crate::links::{OWN_SESSION, StreamKey};
 use crate::missed::Missed;
 use crate::queue::{Queue, Queued};
 use crate::roster::{Member, Reader, ReaderId};
@@ -200,8 +200,8 @@ impl Channel {
 
     /// Events that some subscriber has yet to acknowledge, where `left` tells the bytes that are unacknowledged
     /// on a stream. Events for subscribers that were cut off are among them, missed ones are not.
-    pub(crate) fn unacknowledged(&self, left: impl Fn(Place) -> usize) -> u64 {
-        let left = |place: Place| if place.0 == OWN_SESSION { 0 } else { left(place) };
+    pub(crate) fn unacknowledged(&self, left: impl Fn(StreamKey) -> usize) -> u64 {
+        let left = |place: StreamKey| if place.0 == OWN_SESSION { 0 } else { left(place) };
         let pending = self
             .readers
             .iter()
@@ -226,9 +226,9 @@ impl Channel {
     pub(crate) fn remove(
         &mut self,
         now: Instant,
-        is_gone: impl Fn(&Place) -> bool,
+        is_gone: impl Fn(&StreamKey) -> bool,
         may_return: bool,
-        left: impl Fn(Place) -> usize,
+        left: impl Fn(StreamKey) -> usize,
     ) {
         for reader in &mut self.readers {
             if !reader.members.iter().any(|member| is_gone(&member.place)) {
@@ -291,7 +291,7 @@ impl Channel {
 
     /// Forgets what subscribers had read at the last call, and those that were cut off long ago; called in
     /// intervals of [`CHANNEL_HISTORY`](crate::limits::CHANNEL_HISTORY).
-    pub(crate) fn age(&mut self, now: Instant, unread: impl Fn(Place) -> usize) {
+    pub(crate) fn age(&mut self, now: Instant, unread: impl Fn(StreamKey) -> usize) {
         let mut remote = self.readers.iter().filter(|reader| reader.is_remote_subscriber());
         let has_any = remote.any(|reader| !reader.members.is_empty());
         self.keeps_sent &= has_any || !self.is_left;
@@ -403,7 +403,7 @@ impl Channel {
             let (session, stream) = member.place;
             work.links.finish(work.cx, member.place);
             // A subscriber that is cut off before it acknowledges may return for the rest.
-            let is_waiting = is_reliable && work.cx.left_on(session, stream) > 0;
+            let is_waiting = is_reliable && work.cx.unacknowledged_bytes(session, stream) > 0;
             match is_waiting {
                 true => work.counts.blocked += 1,
                 false => work.ended.push(member.place),

@@ -11,7 +11,7 @@ use net_wire::limits::MAX_PAYLOAD_BYTES;
 
 use crate::Reason;
 use crate::limits::MAX_EARLY_FRAMES;
-use crate::links::Place;
+use crate::links::StreamKey;
 
 /// What came on one of them.
 pub(crate) struct EarlyStream {
@@ -23,18 +23,18 @@ pub(crate) struct EarlyStream {
 
 /// All of them.
 #[derive(Default)]
-pub(crate) struct Early(BTreeMap<Place, EarlyStream>);
+pub(crate) struct EarlyStreams(BTreeMap<StreamKey, EarlyStream>);
 
-impl Early {
+impl EarlyStreams {
     /// A peer opened a stream.
-    pub(crate) fn open(&mut self, place: Place, is_reliable: bool) {
+    pub(crate) fn open(&mut self, place: StreamKey, is_reliable: bool) {
         if is_reliable || self.0.len() < MAX_EARLY_FRAMES {
             self.0.insert(place, EarlyStream { is_reliable, frames: Vec::new(), end: None });
         }
     }
 
     /// Keeps a frame. Those of reliable streams are bounded by their windows.
-    pub(crate) fn push(&mut self, place: Place, bytes: Bytes, credit: u32) {
+    pub(crate) fn push(&mut self, place: StreamKey, bytes: Bytes, credit: u32) {
         // A stream that was open before is about to end.
         let Some(stream) = self.0.get_mut(&place) else { return };
         let has_room = stream.frames.len() < MAX_EARLY_FRAMES && bytes.len() <= MAX_PAYLOAD_BYTES;
@@ -45,7 +45,7 @@ impl Early {
 
     /// Keeps the end of a stream; false if that is none of them. This side is to leave it open until the answer
     /// comes, so that it counts among those that a peer may have.
-    pub(crate) fn end(&mut self, place: Place, reason: Option<Reason>) -> bool {
+    pub(crate) fn end(&mut self, place: StreamKey, reason: Option<Reason>) -> bool {
         let of_session = (place.0, StreamId(0))..=(place.0, StreamId(u64::MAX));
         if !self.0.contains_key(&place) || self.0.range(of_session).count() > MAX_PEER_STREAMS {
             return false;
@@ -58,7 +58,7 @@ impl Early {
         true
     }
 
-    pub(crate) fn remove(&mut self, place: Place) -> Option<EarlyStream> {
+    pub(crate) fn remove(&mut self, place: StreamKey) -> Option<EarlyStream> {
         self.0.remove(&place)
     }
 

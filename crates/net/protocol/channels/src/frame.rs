@@ -342,7 +342,7 @@ pub struct Events {
 impl Events {
     /// Whether another member of the group may have had them.
     #[inline]
-    pub fn is_again(&self) -> bool {
+    pub fn is_redelivery(&self) -> bool {
         self.frame.is_again
     }
 

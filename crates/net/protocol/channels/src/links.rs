@@ -27,7 +27,7 @@ pub(crate) const OWN_SESSION: SessionId = SessionId(0);
 const MEMBERSHIP_STREAM: u64 = 8;
 
 /// A stream of a session.
-pub(crate) type Place = (SessionId, StreamId);
+pub(crate) type StreamKey = (SessionId, StreamId);
 
 /// Whether both sides know the stream as that of membership messages.
 pub(crate) fn is_membership(stream: StreamId) -> bool {
@@ -159,7 +159,8 @@ impl Links {
     /// Whether a peer has acknowledged every membership message; the session may have just ended.
     pub(crate) fn has_told_all(&self, cx: &Cx<'_>, session: SessionId) -> bool {
         self.peers.get(&session).is_some_and(|peer| {
-            peer.waiting.is_empty() && cx.left_on(session, peer.membership_stream()) == 0
+            peer.waiting.is_empty()
+                && cx.unacknowledged_bytes(session, peer.membership_stream()) == 0
         })
     }
 
@@ -210,7 +211,7 @@ impl Links {
 
     /// The longest message that a stream takes in one packet, if it takes one now.
     #[inline]
-    pub(crate) fn room(&self, cx: &Cx<'_>, place: Place) -> Option<usize> {
+    pub(crate) fn room(&self, cx: &Cx<'_>, place: StreamKey) -> Option<usize> {
         let room = self.waiting(cx, place)?;
         let is_own = place.0 == OWN_SESSION;
         let limit = if is_own { CHANNEL_WINDOW_BYTES as usize } else { CHANNEL_HANDOVER_BYTES };
@@ -219,7 +220,7 @@ impl Links {
 
     /// What waits on a stream.
     #[inline]
-    pub(crate) fn waiting(&self, cx: &Cx<'_>, (session, stream): Place) -> Option<StreamRoom> {
+    pub(crate) fn waiting(&self, cx: &Cx<'_>, (session, stream): StreamKey) -> Option<StreamRoom> {
         if session != OWN_SESSION {
             return cx.stream_room(session, stream);
         }
@@ -230,7 +231,7 @@ impl Links {
 
     /// Sends a frame or a note; false if there is no room, or no stream.
     #[inline]
-    pub(crate) fn send(&mut self, cx: &mut Cx<'_>, place: Place, bytes: Bytes) -> bool {
+    pub(crate) fn send(&mut self, cx: &mut Cx<'_>, place: StreamKey, bytes: Bytes) -> bool {
         let (session, stream) = place;
         if session != OWN_SESSION {
             return cx.send(session, stream, bytes).is_ok();
@@ -242,7 +243,7 @@ impl Links {
     }
 
     /// Ends a stream after everything that was sent.
-    pub(crate) fn finish(&mut self, cx: &mut Cx<'_>, (session, stream): Place) {
+    pub(crate) fn finish(&mut self, cx: &mut Cx<'_>, (session, stream): StreamKey) {
         if session == OWN_SESSION {
             return self.events.push_back(OwnEvent::Finished(stream));
         }
@@ -250,7 +251,7 @@ impl Links {
     }
 
     /// Ends a stream at once.
-    pub(crate) fn reset(&mut self, cx: &mut Cx<'_>, place: Place, reason: ResetReason) {
+    pub(crate) fn reset(&mut self, cx: &mut Cx<'_>, place: StreamKey, reason: ResetReason) {
         let (session, stream) = place;
         if session == OWN_SESSION {
             self.unread.remove(&stream);

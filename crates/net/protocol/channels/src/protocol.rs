@@ -13,18 +13,17 @@ use net_types::{ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId, Uni
 use crate::feed::Accepted;
 use crate::guard::Guard;
 use crate::limits::MAX_LISTED_CHANNELS;
-use crate::links::{Links, OWN_SESSION, OwnEvent, Place, is_membership};
+use crate::links::{Links, OWN_SESSION, OwnEvent, StreamKey, is_membership};
 use crate::publishing::Publishing;
 use crate::subscribing::Subscribing;
 use crate::work::{Reach, Work};
 use crate::{
     Access, ChannelConfig, ChannelCounts, ChannelName, Credit, Membership, Pattern, PublishError,
-    Published, Reader, Reason, RegisterError, Standing, SubscribeError, SubscribeOptions,
-    SubscriptionId,
+    Published, Reader, Reason, RegisterError, SubscribeError, SubscribeOptions, SubscriptionId,
+    SubscriptionStatus,
 };
 
-/// The channels of a node, both those that it publishes and those that it is subscribed to. `R` gets what comes
-/// for a subscription.
+/// The channels that a node publishes or subscribes to. `R` gets what comes for a subscription.
 pub struct Channels<R> {
     own: EntityId,
     links: Links,
@@ -33,7 +32,7 @@ pub struct Channels<R> {
     publishing: Publishing,
     subscribing: Subscribing<R>,
     /// Kept for its allocation.
-    ended: Vec<Place>,
+    ended: Vec<StreamKey>,
     /// What the node announces as its generation, if it is not 0.
     generation: u32,
 }
@@ -181,8 +180,8 @@ impl<R: Reader> Channels<R> {
     }
 
     /// How a subscription stands with the publishers that are known.
-    pub fn standing(&self, id: SubscriptionId) -> Standing {
-        self.subscribing.standing(id)
+    pub fn subscription_status(&self, id: SubscriptionId) -> SubscriptionStatus {
+        self.subscribing.subscription_status(id)
     }
 
     /// The nodes that announce channels, this one among them.
@@ -345,7 +344,7 @@ impl<R: Reader> Channels<R> {
     }
 
     /// A stream of events ended by force, at either end.
-    fn on_reset(&mut self, cx: &mut Cx<'_>, place: Place, reason: ResetReason) {
+    fn on_reset(&mut self, cx: &mut Cx<'_>, place: StreamKey, reason: ResetReason) {
         let (publishing, mut work) = self.publishing(cx);
         publishing.end(&mut work, place, true);
         let reason = match reason {

@@ -17,7 +17,7 @@ use crate::limits::{
     MAX_CHANNEL_HISTORIES_BYTES, MAX_CHANNEL_QUEUE_BYTES, MAX_CHANNEL_QUEUES_BYTES,
     MAX_CHANNELS_PER_NODE,
 };
-use crate::links::{Links, Place};
+use crate::links::{Links, StreamKey};
 use crate::name::prefixes;
 use crate::roster::ReaderId;
 use crate::served::{Served, Subscriber};
@@ -29,7 +29,7 @@ use crate::{
 
 /// What a subscriber asked for.
 #[derive(Clone)]
-struct Ask {
+struct SubscribeRequest {
     session: SessionId,
     entity: EntityId,
     id: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Publishing {
     /// Access below prefixes.
     rules: BTreeMap<String, Access>,
     /// Subscriptions of prefixes, which channels that come later join, by their subscribers' numbers.
-    standing: BTreeMap<(EntityId, u64), Ask>,
+    standing: BTreeMap<(EntityId, u64), SubscribeRequest>,
     /// Channels with something to do.
     dirty: Vec<ChannelHash>,
     /// Channels whose subscribers that are behind had no room.
@@ -126,7 +126,7 @@ impl Publishing {
         self.channels.insert(hash, Channel::new(config, epoch, &self.keys));
         self.names.insert(name.clone());
         self.is_changed = true;
-        let asks: Vec<Ask> =
+        let asks: Vec<SubscribeRequest> =
             self.standing.values().filter(|ask| ask.pattern.covers(&name)).cloned().collect();
         for ask in asks {
             // A subscriber that is refused here was not told of the channel either.
@@ -254,7 +254,7 @@ impl Publishing {
     }
 
     /// A stream has ended; its subscriber `may_return`.
-    pub(crate) fn end(&mut self, work: &mut Work<'_, '_>, place: Place, may_return: bool) {
+    pub(crate) fn end(&mut self, work: &mut Work<'_, '_>, place: StreamKey, may_return: bool) {
         if let Some(subscriber) = self.served.remove(place) {
             self.leave(work, &subscriber, |other| *other == place, may_return);
         }
@@ -265,14 +265,14 @@ impl Publishing {
         &mut self,
         work: &mut Work<'_, '_>,
         subscriber: &Subscriber,
-        is_gone: impl Fn(&Place) -> bool,
+        is_gone: impl Fn(&StreamKey) -> bool,
         may_return: bool,
     ) {
         let (hash, now) = (subscriber.channel, work.cx.now());
         if may_return {
             self.served.add_offline(*subscriber, now);
         }
-        let left = |(session, stream): Place| work.cx.left_on(session, stream);
+        let left = |(session, stream): StreamKey| work.cx.unacknowledged_bytes(session, stream);
         let is_open = |channel: &&mut Channel| channel.epoch == subscriber.epoch;
         if let Some(channel) = self.channels.get_mut(&hash).filter(is_open) {
             channel.remove(now, is_gone, may_return, left);
@@ -423,7 +423,7 @@ impl Publishing {
     }
 
     /// Forgets streams whose channels have forgotten them.
-    fn forget(&mut self, ended: &mut Vec<Place>) {
+    fn forget(&mut self, ended: &mut Vec<StreamKey>) {
         for place in ended.drain(..) {
             self.served.remove(place);
         }

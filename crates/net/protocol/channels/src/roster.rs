@@ -9,19 +9,19 @@ use core::ops::Range;
 use net_types::{EntityId, Instant};
 
 use crate::guard::Pass;
-use crate::handed::Handed;
-use crate::links::{OWN_SESSION, Place};
+use crate::links::{OWN_SESSION, StreamKey};
 use crate::queue::Queue;
+use crate::unread::UnreadFrames;
 use crate::work::Work;
 
 /// One subscription on one channel.
 pub(crate) struct Member {
-    pub(crate) place: Place,
+    pub(crate) place: StreamKey,
     /// The subscriber's number of the subscription.
     pub(crate) id: u64,
     pub(crate) pass: Pass,
     /// What it was given of a reliable channel.
-    pub(crate) handed: Handed,
+    pub(crate) handed: UnreadFrames,
 }
 
 /// Who reads.
@@ -46,7 +46,7 @@ pub(crate) struct Reader {
     /// Events that it was not given and is to be told of.
     pub(crate) lost: u64,
     /// What members had not read when they left.
-    pub(crate) returned: Handed,
+    pub(crate) returned: UnreadFrames,
     /// When its last member was cut off. The member may return, or another one of its group may come.
     pub(crate) offline_since: Option<Instant>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Reader {
 impl Reader {
     /// A reader of what is published from now on.
     pub(crate) fn new(id: ReaderId, next: u64, sequence: u64) -> Self {
-        let (members, returned) = (Vec::new(), Handed::default());
+        let (members, returned) = (Vec::new(), UnreadFrames::default());
         Self { id, members, turn: 0, next, sequence, lost: 0, returned, offline_since: None }
     }
 
@@ -94,13 +94,13 @@ impl Reader {
     /// unacknowledged on a stream.
     pub(crate) fn unacknowledged(
         &self,
-        left: impl Fn(Place) -> usize,
+        left: impl Fn(StreamKey) -> usize,
     ) -> impl Iterator<Item = Range<u64>> {
         self.members.iter().flat_map(move |member| member.handed.newest(left(member.place)))
     }
 
     /// Removes members; what they have not read is for the others. Returns how many events are lost.
-    pub(crate) fn remove(&mut self, is_gone: impl Fn(&Place) -> bool) -> u64 {
+    pub(crate) fn remove(&mut self, is_gone: impl Fn(&StreamKey) -> bool) -> u64 {
         let is_group = self.is_group();
         let gone = self.members.extract_if(.., |member| is_gone(&member.place));
         let unread = gone.map(|member| member.handed).filter(|_| is_group);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use net_types::{ChannelHash, EntityId, Instant, SessionId, StreamId};
 
 use crate::limits::{CHANNEL_ABSENCE, MAX_CHANNELS_PER_NODE};
-use crate::links::Place;
+use crate::links::StreamKey;
 
 /// A subscription of one channel, while that has one publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ pub(crate) struct Subscriber {
 #[derive(Default)]
 pub(crate) struct Served {
     streams: BTreeMap<SessionId, BTreeMap<StreamId, Subscriber>>,
-    places: BTreeMap<Subscriber, Place>,
+    places: BTreeMap<Subscriber, StreamKey>,
     /// Those that were cut off, and when: their channels may wait for them.
     offline: BTreeMap<Subscriber, Instant>,
 }
@@ -38,16 +38,16 @@ impl Served {
         self.streams.get(&session).map_or(0, BTreeMap::len)
     }
 
-    pub(crate) fn place(&self, subscriber: &Subscriber) -> Option<Place> {
+    pub(crate) fn place(&self, subscriber: &Subscriber) -> Option<StreamKey> {
         self.places.get(subscriber).copied()
     }
 
-    pub(crate) fn get(&self, (session, stream): Place) -> Option<Subscriber> {
+    pub(crate) fn get(&self, (session, stream): StreamKey) -> Option<Subscriber> {
         self.streams.get(&session)?.get(&stream).copied()
     }
 
     /// Adds a subscription that has no stream.
-    pub(crate) fn add(&mut self, (session, stream): Place, subscriber: Subscriber) {
+    pub(crate) fn add(&mut self, (session, stream): StreamKey, subscriber: Subscriber) {
         self.streams.entry(session).or_default().insert(stream, subscriber);
         self.places.insert(subscriber, (session, stream));
         self.offline.remove(&subscriber);
@@ -72,7 +72,7 @@ impl Served {
         self.offline.retain(|_, since| now.since(*since) < CHANNEL_ABSENCE);
     }
 
-    pub(crate) fn remove(&mut self, (session, stream): Place) -> Option<Subscriber> {
+    pub(crate) fn remove(&mut self, (session, stream): StreamKey) -> Option<Subscriber> {
         let streams = self.streams.get_mut(&session)?;
         let subscriber = streams.remove(&stream)?;
         if streams.is_empty() {
@@ -83,7 +83,7 @@ impl Served {
     }
 
     /// The streams of a subscription, one for each channel.
-    pub(crate) fn streams(&self, session: SessionId, id: u64) -> Vec<Place> {
+    pub(crate) fn streams(&self, session: SessionId, id: u64) -> Vec<StreamKey> {
         let streams = self.streams.get(&session).into_iter().flatten();
         let streams = streams.filter(|(_, subscriber)| subscriber.id == id);
         streams.map(|(stream, _)| (session, *stream)).collect()

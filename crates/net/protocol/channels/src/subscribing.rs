@@ -12,16 +12,16 @@ use bytes::Bytes;
 use net_crypto::Scope;
 use net_mesh_core::DropReason;
 use net_types::limits::MAX_PEER_STREAMS;
-use net_types::{ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId};
+use net_types::{Backoff, ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId};
 
-use crate::early::Early;
+use crate::early::EarlyStreams;
 use crate::feed::{Accepted, Feed};
 use crate::guard::Pass;
 use crate::limits::{
     CHANNEL_ABSENCE, CHANNEL_RETRY, CHANNEL_RETRY_MAX, MAX_ANNOUNCING_NODES, MAX_CHANNELS_PER_NODE,
     MAX_CHANNELS_PER_PEER, MAX_GROUP_NAME_BYTES,
 };
-use crate::links::{Links, OWN_SESSION, Place};
+use crate::links::{Links, OWN_SESSION, StreamKey};
 use crate::seen::Seen;
 use crate::work::Reach;
 use crate::{
@@ -46,7 +46,7 @@ enum State {
 
 /// How a subscription stands with all publishers that are known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct SubscriptionStatus {
     /// Publishers that accepted it.
     pub joined: usize,
     /// Those that did not answer yet.
@@ -61,7 +61,7 @@ struct Subscription<R> {
     reader: R,
     nodes: BTreeMap<NodeId, State>,
     /// Where events come from, by publisher and channel.
-    feeds: BTreeMap<(EntityId, ChannelHash), Place>,
+    feeds: BTreeMap<(EntityId, ChannelHash), StreamKey>,
     /// The newest feeds that were lost, [`MAX_CHANNELS_PER_PEER`] at most.
     left_at: BTreeMap<(EntityId, ChannelHash), LostFeed>,
     /// Whether it only waits for what was sent before the publishers heard of its end.
@@ -107,8 +107,8 @@ pub(crate) struct Subscribing<R> {
     subscriptions: BTreeMap<u64, Subscription<R>>,
     next_id: u64,
     announced: BTreeMap<NodeId, Announcement>,
-    feeds: BTreeMap<Place, Feed>,
-    early: Early,
+    feeds: BTreeMap<StreamKey, Feed>,
+    early: EarlyStreams,
     attempts: BTreeMap<NodeId, Attempts>,
     due: BTreeSet<(Instant, NodeId)>,
     /// Subscriptions that ended, and when, by publishers that may not know and wait for them.
@@ -122,7 +122,7 @@ impl<R: Reader> Subscribing<R> {
             next_id: 1,
             announced: BTreeMap::new(),
             feeds: BTreeMap::new(),
-            early: Early::default(),
+            early: EarlyStreams::default(),
             attempts: BTreeMap::new(),
             due: BTreeSet::new(),
             ended: BTreeMap::new(),
@@ -207,10 +207,8 @@ impl<R: Reader> Subscribing<R> {
         if attempts.at.is_some() {
             return;
         }
-        let longest =
-            CHANNEL_RETRY.saturating_mul(1 << attempts.count.min(16)).min(CHANNEL_RETRY_MAX);
-        let share = (reach.cx.random() % 1_024) as u32;
-        let at = reach.cx.now() + longest / 2 + longest / 2 * share / 1_024;
+        let mut backoff = Backoff::new((CHANNEL_RETRY, CHANNEL_RETRY_MAX)).after(attempts.count);
+        let at = reach.cx.now() + backoff.jittered(reach.cx.random());
         (attempts.count, attempts.at) = (attempts.count + 1, Some(at));
         self.due.insert((at, node));
     }
@@ -265,7 +263,8 @@ impl<R: Reader> Subscribing<R> {
     /// A session is over.
     pub(crate) fn on_down(&mut self, reach: &mut Reach<'_, '_>, node: NodeId, session: SessionId) {
         let of_session = (session, StreamId(0))..=(session, StreamId(u64::MAX));
-        let places: Vec<Place> = self.feeds.range(of_session).map(|(place, _)| *place).collect();
+        let places: Vec<StreamKey> =
+            self.feeds.range(of_session).map(|(place, _)| *place).collect();
         for place in places {
             if let Some(feed) = self.feeds.get_mut(&place) {
                 feed.reopened = None;
@@ -480,7 +479,7 @@ impl<R: Reader> Subscribing<R> {
     }
 
     /// A peer opened a stream, for events of a channel whose name is on its way or known.
-    pub(crate) fn on_opened(&mut self, place: Place, is_reliable: bool) {
+    pub(crate) fn on_opened(&mut self, place: StreamKey, is_reliable: bool) {
         if !self.feeds.contains_key(&place) {
             self.early.open(place, is_reliable);
         }
@@ -491,7 +490,7 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn on_data(
         &mut self,
         reach: &mut Reach<'_, '_>,
-        place: Place,
+        place: StreamKey,
         bytes: Bytes,
         credit: u32,
     ) {
@@ -514,8 +513,8 @@ impl<R: Reader> Subscribing<R> {
         self.announced.keys().copied().collect()
     }
 
-    pub(crate) fn standing(&self, id: SubscriptionId) -> Standing {
-        let mut standing = Standing::default();
+    pub(crate) fn subscription_status(&self, id: SubscriptionId) -> SubscriptionStatus {
+        let mut standing = SubscriptionStatus::default();
         let subscription = self.subscriptions.get(&id.0);
         for state in subscription.into_iter().flat_map(|s| s.nodes.values()) {
             match state {

@@ -102,7 +102,7 @@ impl Unpacked {
             self.current = None;
             return None;
         };
-        let (channel, is_again) = (source.channel.clone(), events.is_again());
+        let (channel, is_again) = (source.channel.clone(), events.is_redelivery());
         Some(Item::Event { publisher, channel, sequence, payload, is_again })
     }
 

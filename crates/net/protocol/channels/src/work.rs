@@ -4,7 +4,7 @@ use net_mesh_core::Cx;
 
 use crate::ChannelCounts;
 use crate::guard::Guard;
-use crate::links::{Links, Place};
+use crate::links::{Links, StreamKey};
 
 /// What a turn of the publishing side works with.
 pub(crate) struct Work<'a, 'c> {
@@ -13,7 +13,7 @@ pub(crate) struct Work<'a, 'c> {
     pub(crate) guard: &'a mut Guard,
     pub(crate) counts: &'a mut ChannelCounts,
     /// Streams that ended in this turn.
-    pub(crate) ended: &'a mut Vec<Place>,
+    pub(crate) ended: &'a mut Vec<StreamKey>,
 }
 
 /// What the subscribing side works with.

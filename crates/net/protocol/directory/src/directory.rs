@@ -39,7 +39,7 @@ pub struct DirectoryCounts {
     pub searches: u64,
 }
 
-/// See the crate's documentation.
+/// The protocol that announces this node's offer and indexes the offers of all nodes.
 #[derive(Default)]
 pub struct Directory {
     own: Own,

@@ -38,4 +38,4 @@ pub use message::Message;
 pub use nodes::Known;
 pub use presence::Presence;
 pub use protocol::{Discovery, DiscoveryCounts};
-pub use standing::{Fault, Standing};
+pub use standing::{Fault, NeighbourStatus};

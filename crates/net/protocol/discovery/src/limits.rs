@@ -35,7 +35,7 @@ pub const NEIGHBOUR_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Time after a session through relays came up until both ends try to reach each other without them again;
 /// each failure doubles it, up to [`MEET_MAX_INTERVAL`].
 pub const MEET_INTERVAL: Duration = Duration::from_secs(5);
-/// See [`MEET_INTERVAL`].
+/// The bound up to which [`MEET_INTERVAL`] doubles.
 pub const MEET_MAX_INTERVAL: Duration = Duration::from_secs(300);
 /// Time between two looks of a session through relays for a quicker one, at four small packets each way.
 pub const RACE_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ pub const PRESENCE_MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// The same while nothing changes: each announcement doubles the time up to this. Above
 /// [`SMALL_MESH_NODES`] it grows with the root of their number, and so does what each node hears at rest.
 pub const PRESENCE_MAX_INTERVAL: Duration = Duration::from_secs(120);
-/// See [`PRESENCE_MAX_INTERVAL`].
+/// The largest mesh that counts as small for [`PRESENCE_MAX_INTERVAL`].
 pub const SMALL_MESH_NODES: usize = 100;
 /// Longer intervals in large meshes, for each node that is known: however many nodes have other neighbours all
 /// the time, that costs each about 250 kbit/s.
@@ -73,7 +73,7 @@ pub const PRESENCE_MIN_LIFETIME: Duration = Duration::from_secs(60);
 pub const FORWARD_DELAY: Duration = Duration::from_millis(50);
 /// Announcements of one node that are taken at once, and the time in which another one may follow.
 pub const ANNOUNCEMENT_BURST: u32 = 8;
-/// See [`ANNOUNCEMENT_BURST`].
+/// Time between announcements once [`ANNOUNCEMENT_BURST`] is used up.
 pub const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two other messages of a neighbour, in the long run. One that asks for what this node knows
 /// costs up to 2 us for each node of the mesh, and the sending of what the neighbour lacks.

@@ -15,7 +15,7 @@ use crate::limits::{MEET_INTERVAL, MEET_MAX_INTERVAL, RACE_INTERVAL, RACE_PAUSE}
 
 /// What a neighbour is owed.
 #[derive(Clone, Debug)]
-pub(crate) struct Debt {
+pub(crate) struct PendingUpdates {
     pub(crate) buckets: u64,
     /// The node from which on it lacks the first of them.
     pub(crate) from: NodeId,
@@ -34,7 +34,7 @@ pub(crate) struct Link {
     /// The relay that it goes through.
     relay: Option<SocketAddr>,
     /// What the peer asked for and has not got.
-    pub(crate) debt: Option<Debt>,
+    pub(crate) debt: Option<PendingUpdates>,
     /// Its pace of questions and hints, each of which may cost this node a search.
     pub(crate) questions: TokenBucket,
     /// Its shares of signature checks, for nodes that are new and for those that are known.

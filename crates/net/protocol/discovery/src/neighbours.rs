@@ -1,8 +1,7 @@
 //! Neighbours: what new ones are told, what they lack, and where more of them come from.
 //!
-//! Invariants: two neighbours compare digests before either sends what it knows; one of them is asked at a
-//! time, and each in its turn, so that one that does not answer keeps none back; dials for more neighbours are
-//! paced.
+//! Invariants: two neighbours compare digests before either sends what it knows; neighbours are asked one at
+//! a time and in turn, so that a silent neighbour blocks no other; dials for more neighbours are paced.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -17,7 +16,7 @@ use crate::limits::{
     FORMER_DIAL_INTERVAL, MAX_NAMED_ANNOUNCEMENTS, MIN_NEIGHBOURS, NEIGHBOUR_DIAL_INTERVAL,
     NEIGHBOUR_RETRY_AFTER, PRESENCE_MIN_INTERVAL,
 };
-use crate::links::Debt;
+use crate::links::PendingUpdates;
 use crate::message::BUCKETS;
 use crate::nodes::{Known, Nodes, digest};
 use crate::waves::{NO_WAY, wave, wave_by};
@@ -117,7 +116,8 @@ impl Discovery {
         let is_all = has.len() < MAX_NAMED_ANNOUNCEMENTS;
         let has: Arc<BTreeSet<u64>> = Arc::new(has.into_iter().collect());
         let Some(link) = self.links.get_mut(session) else { return };
-        let (peer, debt) = (link.peer, Debt { buckets, from: NodeId(0), has: has.clone() });
+        let (peer, debt) =
+            (link.peer, PendingUpdates { buckets, from: NodeId(0), has: has.clone() });
         link.debt = Some(debt).filter(|debt| debt.buckets != 0);
         if is_all {
             self.leave_ways(cx, peer, buckets, &has);

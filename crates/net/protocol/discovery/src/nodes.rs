@@ -113,7 +113,7 @@ pub(crate) enum Age {
     Old,
 }
 
-/// What is left of a node that is no longer there.
+/// The tombstone of a departed node.
 #[derive(Debug)]
 struct Former {
     /// The newest generation that was heard.

@@ -120,7 +120,7 @@ impl Discovery {
     }
 
     /// Looks whether a part of the mesh went out of reach or came back, if anything speaks for it.
-    pub(crate) fn look_for_partition(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn detect_partition(&mut self, cx: &mut Cx<'_>) {
         let Some(since) = self.partitions.missed_since() else { return };
         let (now, own) = (cx.now(), cx.node_id());
         let peers: Vec<NodeId> = self.links.peers(cx).collect();

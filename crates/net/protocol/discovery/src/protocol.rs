@@ -24,8 +24,8 @@ use crate::message::BUCKETS;
 use crate::nodes::{Known, Nodes};
 use crate::own::Own;
 use crate::partitions::Partitions;
-use crate::routing::{Judge, Way};
-use crate::standing::{Fault, Standing};
+use crate::routing::{RouteCandidate, RouteScorer};
+use crate::standing::{Fault, NeighbourStatus};
 use crate::{Message, Signed};
 
 /// What became of announcements.
@@ -53,13 +53,13 @@ pub struct DiscoveryCounts {
     pub rerouted: u64,
 }
 
-/// See the crate's documentation.
+/// The protocol that finds other nodes and the routes to them.
 #[derive(Default)]
 pub struct Discovery {
     pub(crate) own: Own,
     pub(crate) links: Links,
     pub(crate) nodes: Nodes,
-    pub(crate) standings: BTreeMap<NodeId, Standing>,
+    pub(crate) standings: BTreeMap<NodeId, NeighbourStatus>,
     /// Announcements that neighbours are to hear, and who told them here.
     pub(crate) pending: BTreeMap<(NodeId, Topic), NodeId>,
     /// When they leave.
@@ -121,7 +121,7 @@ impl Discovery {
     }
 
     /// How neighbours stand that did something wrong.
-    pub fn standings(&self) -> impl Iterator<Item = (NodeId, &Standing)> {
+    pub fn neighbour_statuses(&self) -> impl Iterator<Item = (NodeId, &NeighbourStatus)> {
         self.standings.iter().map(|(id, standing)| (*id, standing))
     }
 
@@ -158,9 +158,9 @@ impl Discovery {
     }
 
     /// The ways to a node, best first.
-    fn ways(&self, now: Instant, id: NodeId, node: &Known) -> Vec<Way> {
+    fn ways(&self, now: Instant, id: NodeId, node: &Known) -> Vec<RouteCandidate> {
         let Self { links, nodes, standings, .. } = self;
-        Judge { now, links, nodes, standings }.ways(id, node)
+        RouteScorer { now, links, nodes, standings }.ways(id, node)
     }
 
     /// Hops and time of the best way to a node that does not begin with a neighbour.
@@ -200,7 +200,7 @@ impl Discovery {
     }
 
     /// Looks where neighbours are now, and greets the new ones.
-    fn look(&mut self, cx: &mut Cx<'_>) {
+    fn scan_neighbours(&mut self, cx: &mut Cx<'_>) {
         let (moved, is_changed) = self.links.refresh(cx);
         for relay in self.links.take_left_relays() {
             self.note_fault(cx.now(), relay, Fault::Swallowed);
@@ -226,13 +226,13 @@ impl Discovery {
         // Its first way may be one of several that the peer has yet to prove.
         let soon = cx.now() + NEIGHBOUR_DIAL_INTERVAL;
         self.tend_at = Some(self.tend_at.map_or(soon, |at| at.min(soon)));
-        self.look(cx);
+        self.scan_neighbours(cx);
     }
 
     fn remove_link(&mut self, cx: &mut Cx<'_>, session: SessionId) {
         let Some(link) = self.links.remove(session) else { return };
         self.waiting.retain(|(other, _)| *other != session);
-        self.look(cx);
+        self.scan_neighbours(cx);
         if self.links.round_trip_to(link.peer).is_some() {
             return;
         }
@@ -249,13 +249,13 @@ impl Discovery {
     /// Forgets what is no longer heard of, and looks for more neighbours where there are few.
     fn tend(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
-        self.look(cx);
+        self.scan_neighbours(cx);
         for node in self.nodes.expire(now, cx.node_id()) {
             cx.remove_route(node);
             cx.report(PeerEvent::Forgotten { peer: node });
         }
         self.standings.retain(|_, standing| standing.factor(now) > 1);
-        self.look_for_partition(cx);
+        self.detect_partition(cx);
         let wait = self.find_neighbours(cx);
         let is_meeting = self.meet(cx);
         if !is_meeting {

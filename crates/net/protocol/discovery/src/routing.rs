@@ -13,14 +13,14 @@ use net_types::{Instant, NodeId};
 
 use crate::links::Links;
 use crate::nodes::{Known, Nodes};
-use crate::standing::Standing;
+use crate::standing::NeighbourStatus;
 
 /// What each hop costs beside its time, so that of two equal ways the shorter one is taken.
 const HOP_US: u32 = 100;
 
 /// A way to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Way {
+pub(crate) struct RouteCandidate {
     pub(crate) via: NodeId,
     pub(crate) hops: u8,
     /// From the neighbour to the node.
@@ -30,26 +30,26 @@ pub(crate) struct Way {
 }
 
 /// What ways are judged by.
-pub(crate) struct Judge<'a> {
+pub(crate) struct RouteScorer<'a> {
     pub(crate) now: Instant,
     pub(crate) links: &'a Links,
     pub(crate) nodes: &'a Nodes,
-    pub(crate) standings: &'a BTreeMap<NodeId, Standing>,
+    pub(crate) standings: &'a BTreeMap<NodeId, NeighbourStatus>,
 }
 
-impl Judge<'_> {
+impl RouteScorer<'_> {
     /// A way through a neighbour that is `rest_us` and `hops` from the node.
-    fn way(&self, via: NodeId, hops: u8, rest_us: u32) -> Option<Way> {
+    fn way(&self, via: NodeId, hops: u8, rest_us: u32) -> Option<RouteCandidate> {
         let half = self.links.round_trip_to(via)?.as_micros() / 2;
         let factor = self.standings.get(&via).map_or(1, |standing| standing.factor(self.now));
         let link_us = (half.min(u32::MAX.into()) as u32).saturating_add(HOP_US);
         let time_us = rest_us.saturating_add(link_us.saturating_mul(factor));
-        Some(Way { via, hops: hops.saturating_add(1), rest_us, time_us })
+        Some(RouteCandidate { via, hops: hops.saturating_add(1), rest_us, time_us })
     }
 
     /// The ways to a node, best first.
-    pub(crate) fn ways(&self, id: NodeId, node: &Known) -> Vec<Way> {
-        let mut ways: Vec<Way> = self.way(id, 0, 0).into_iter().collect();
+    pub(crate) fn ways(&self, id: NodeId, node: &Known) -> Vec<RouteCandidate> {
+        let mut ways: Vec<RouteCandidate> = self.way(id, 0, 0).into_iter().collect();
         let copies = node.copies.iter().map(|copy| (copy.via, copy.hops, copy.time_us));
         let named = node.presence.neighbours.iter().map(|(neighbour, round_trip)| {
             (*neighbour, 1, (round_trip.as_micros() / 2) as u32 + HOP_US)
@@ -65,7 +65,7 @@ impl Judge<'_> {
         }
         let Some(least_us) = ways.iter().map(|way| way.time_us).min() else { return ways };
         ways.sort_by_key(|way| (way.rest_us >= least_us, way.time_us, way.hops, way.via));
-        let is_current = |way: &Way| node.next_hops.first() == Some(&way.via);
+        let is_current = |way: &RouteCandidate| node.next_hops.first() == Some(&way.via);
         if let Some(at) = ways.iter().position(is_current)
             && ways[at].time_us <= least_us.saturating_add(least_us / 4).saturating_add(HOP_US)
             && ways[at].rest_us < least_us

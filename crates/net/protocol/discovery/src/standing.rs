@@ -12,7 +12,7 @@ const HALF_LIFE: Duration = Duration::from_secs(60);
 /// Weight beyond which more faults change nothing: a route's time then counts 33 times.
 const MOST: u32 = 32;
 
-/// What a neighbour did that no correct node does.
+/// A protocol violation of a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// It told an announcement that its signer did not sign: those who pass one on have checked it.
@@ -51,14 +51,14 @@ impl Fault {
 
 /// How a neighbour stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct NeighbourStatus {
     weight: u32,
     since: Instant,
     /// How often it did what, by [`Fault`].
     pub counts: [u64; Fault::ALL.len()],
 }
 
-impl Standing {
+impl NeighbourStatus {
     fn weight(&self, now: Instant) -> u32 {
         let halves = now.since(self.since).as_secs() / HALF_LIFE.as_secs();
         self.weight.checked_shr(halves as u32).unwrap_or(0)
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn faults_weigh_and_are_forgiven() {
-        let (mut standing, now) = (Standing::default(), Instant::ZERO);
+        let (mut standing, now) = (NeighbourStatus::default(), Instant::ZERO);
         assert_eq!(standing.factor(now), 1);
         standing.note(now, Fault::Forged);
         assert_eq!(standing.factor(now), 9);

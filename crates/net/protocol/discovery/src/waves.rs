@@ -19,7 +19,7 @@ use crate::limits::{
 };
 use crate::links::Link;
 use crate::nodes::{Age, Copy, Known};
-use crate::standing::{Fault, Standing};
+use crate::standing::{Fault, NeighbourStatus};
 use crate::{Discovery, Message, Presence, Signed};
 
 const SKEW_US: u64 = MAX_CLOCK_SKEW.as_micros() as u64;
@@ -100,7 +100,7 @@ impl Discovery {
 
     /// Whether a neighbour told a forgery lately.
     fn has_forged(&self, neighbour: NodeId) -> bool {
-        let has_forged = |standing: &Standing| standing.counts[Fault::Forged as usize] > 0;
+        let has_forged = |standing: &NeighbourStatus| standing.counts[Fault::Forged as usize] > 0;
         self.standings.get(&neighbour).is_some_and(has_forged)
     }
 

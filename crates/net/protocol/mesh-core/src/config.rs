@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::limits::{MAX_DIALLED_ADDRS, MAX_NODE_MEMORY_BYTES};
 
-/// Which peers an endpoint talks to, of those that know the mesh secret.
+/// Which holders of the mesh secret an endpoint talks to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerPolicy {
     /// Every holder of the mesh secret.

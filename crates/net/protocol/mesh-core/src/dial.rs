@@ -429,7 +429,7 @@ impl Endpoint {
         // The first packet, which proves the keys, leaves at once.
         self.with_session(now, slot, |session, ctx| {
             if is_in_doubt {
-                session.doubt_path();
+                session.require_path_validation();
             }
             if is_in_doubt || path != dialled {
                 session.challenge(ctx, path);

@@ -20,21 +20,21 @@ use net_types::{EntityId, Instant, NodeId, PeerAddr, SessionId, StreamId, Subnet
 use net_wire::limits::{HEADER_BYTES, MAX_PEER_RELAYS, ROUTING_HEADER_BYTES};
 use net_wire::{Header, HeaderError, Hello, Kind, ROUTING_TAG, ResetReason, RoutingHeader};
 
-use crate::answer::Origin;
 use crate::contacts::Contacts;
 use crate::handshakes::Handshakes;
 use crate::limits::{
     MAX_DRAINING_PER_PEER, MAX_PROVISIONAL_PER_PEER, MAX_SESSION_EVENTS, SLEPT_AFTER,
 };
+use crate::loop_filter::LoopFilter;
 use crate::neighbours::Neighbours;
-use crate::passed::Passed;
 use crate::peers::Peer;
+use crate::response_cache::Origin;
 use crate::routes::Routes;
 use crate::session_table::{SessionTable, Slot};
 use crate::timers::{Timer, Timers};
-use crate::transmit::Carry;
+use crate::transmit::DeferredPacket;
 use crate::{
-    ConfigError, DialError, EndpointConfig, Event, PeerStatus, Population, RelayPolicy, Way,
+    ConfigError, DialError, EndpointConfig, Event, PeerStatus, Population, RelayPolicy, SessionPath,
 };
 
 /// Every session of a node; see the crate's documentation for the order of calls.
@@ -52,9 +52,9 @@ pub struct Endpoint {
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     pub(crate) neighbours: Neighbours,
     pub(crate) routes: Routes,
-    pub(crate) passed: Passed,
+    pub(crate) passed: LoopFilter,
     pub(crate) timers: Timers,
-    pub(crate) carry: Option<Carry>,
+    pub(crate) carry: Option<DeferredPacket>,
     pub(crate) events: VecDeque<Event>,
     /// Counts how often the driver took all events.
     pub(crate) event_round: u64,
@@ -76,7 +76,7 @@ impl Endpoint {
             contacts: Contacts::default(),
             neighbours: Neighbours::new(rng.next_u64()),
             routes: Routes::new(rng.next_u64()),
-            passed: Passed::new(rng.next_u64()),
+            passed: LoopFilter::new(rng.next_u64()),
             rng,
             counters: Counters::default(),
             sessions: SessionTable::default(),
@@ -188,16 +188,16 @@ impl Endpoint {
 
     /// Bytes that the peer of a session has not acknowledged on a stream. The session may have
     /// just ended, or the stream may have been reset by this side.
-    pub(crate) fn left_on(&self, session: SessionId, stream: StreamId) -> usize {
-        self.sessions.by_id(session).map_or(0, |slot| slot.session.left_on(stream))
+    pub(crate) fn unacknowledged_bytes(&self, session: SessionId, stream: StreamId) -> usize {
+        self.sessions.by_id(session).map_or(0, |slot| slot.session.unacknowledged_bytes(stream))
     }
 
     /// How the packets of a session reach the peer.
-    pub fn way(&self, session: SessionId) -> Option<Way> {
+    pub fn way(&self, session: SessionId) -> Option<SessionPath> {
         let session = &self.sessions.by_id(session)?.session;
         let Path { addr, is_routed } = session.path();
-        let (round_trip, is_refuge) = (session.stats().least_rtt, session.has_fled());
-        Some(Way { addr, is_routed, round_trip, is_refuge })
+        let (round_trip, is_refuge) = (session.stats().least_rtt, session.has_failed_over());
+        Some(SessionPath { addr, is_routed, round_trip, is_refuge })
     }
 
     /// The wall clock in Unix microseconds, as it was set last and has run since.

@@ -102,7 +102,7 @@ pub struct PeerStatus {
 
 /// How the packets of a session reach the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct SessionPath {
     /// The peer's address, or that of the first relay.
     pub addr: SocketAddr,
     /// Whether relays are between.

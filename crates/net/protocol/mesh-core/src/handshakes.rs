@@ -10,9 +10,9 @@ use net_session::{Counters, DropReason, Path};
 use net_types::{EntityId, Instant, NodeId, SessionId};
 
 use crate::EndpointConfig;
-use crate::answer::Answered;
 use crate::limits::{MAX_HANDSHAKE_OUTBOX, MAX_INITIATIONS};
 use crate::pacer::Pacer;
+use crate::response_cache::ResponseCache;
 
 /// Keys, tables and packets of handshakes.
 pub(crate) struct Handshakes {
@@ -22,7 +22,7 @@ pub(crate) struct Handshakes {
     pub(crate) pacer: Pacer,
     /// Dials under way, by the handshake id in their packets.
     pub(crate) dials: BTreeMap<SessionId, NodeId>,
-    pub(crate) answered: Answered,
+    pub(crate) answered: ResponseCache,
     /// Packets to be sent, which belong to no session.
     pub(crate) outbox: VecDeque<(Path, NodeId, Vec<u8>)>,
 }
@@ -39,7 +39,7 @@ impl Handshakes {
             cookies: CookieJar::new(rng.seed_32(), now),
             pacer: Pacer::default(),
             dials: BTreeMap::new(),
-            answered: Answered::default(),
+            answered: ResponseCache::default(),
             outbox: VecDeque::new(),
         }
     }

@@ -14,7 +14,6 @@
 //! Invariants: identity comes from a finished handshake alone; no handshake disturbs a live session
 //! before its keys are confirmed; a packet from a stranger changes only bounded counters.
 
-mod answer;
 mod config;
 mod contacts;
 mod dial;
@@ -23,13 +22,14 @@ mod endpoint;
 mod event;
 mod handshakes;
 pub mod limits;
+mod loop_filter;
 mod mesh;
 mod neighbours;
 mod pacer;
-mod passed;
 mod peers;
 mod protocol;
 mod relay;
+mod response_cache;
 mod routes;
 mod secrets;
 mod session_table;
@@ -40,7 +40,7 @@ mod transmit;
 pub use config::{ConfigError, EndpointConfig, PeerPolicy, RelayPolicy};
 pub use dial::DialError;
 pub use endpoint::Endpoint;
-pub use event::{Event, PeerStatus, Population, Way};
+pub use event::{Event, PeerStatus, Population, SessionPath};
 pub use mesh::{Entry, Mesh, Protocols};
 pub use protocol::{Cx, Message, PeerEvent, Protocol, StreamRef};
 pub use relay::Relayed;

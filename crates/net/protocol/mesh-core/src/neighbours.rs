@@ -23,9 +23,9 @@ pub(crate) fn seeded(seed: u64) -> SeedableRandomState {
 }
 
 /// An address in one form, whether a socket shows it as IPv4 or mapped to IPv6.
-type Place = (u128, u16);
+type AddrKey = (u128, u16);
 
-fn place(addr: SocketAddr) -> Place {
+fn place(addr: SocketAddr) -> AddrKey {
     let ip = match addr.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
@@ -33,7 +33,7 @@ fn place(addr: SocketAddr) -> Place {
     (ip.to_bits(), addr.port())
 }
 
-/// Where a neighbour is.
+/// A neighbour's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbour {
     /// Its session.
@@ -45,7 +45,7 @@ pub(crate) struct Neighbour {
 /// The directly reachable nodes, by id and by address.
 pub(crate) struct Neighbours {
     by_id: SeededMap<NodeId, Neighbour>,
-    by_place: SeededMap<Place, usize>,
+    by_place: SeededMap<AddrKey, usize>,
 }
 
 impl Neighbours {

@@ -23,7 +23,7 @@ use net_session::{
 use net_types::{EntityId, Instant, NodeId, PeerAddr, SessionId, StreamId, SubnetPath};
 use net_wire::Topic;
 
-use crate::{DialError, Endpoint, Event, Route, Way};
+use crate::{DialError, Endpoint, Event, Route, SessionPath};
 
 /// A stream of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,7 +253,7 @@ impl Cx<'_> {
     }
 
     /// How the packets of a session reach the peer.
-    pub fn way(&self, session: SessionId) -> Option<Way> {
+    pub fn way(&self, session: SessionId) -> Option<SessionPath> {
         self.endpoint.way(session)
     }
 
@@ -264,8 +264,8 @@ impl Cx<'_> {
 
     /// Bytes that the peer of a session has not acknowledged on a stream. The session may have
     /// just ended, or the stream may have been reset by this side.
-    pub fn left_on(&self, session: SessionId, stream: StreamId) -> usize {
-        self.endpoint.left_on(session, stream)
+    pub fn unacknowledged_bytes(&self, session: SessionId, stream: StreamId) -> usize {
+        self.endpoint.unacknowledged_bytes(session, stream)
     }
 
     /// Asks the peer of a session to prove an address; see [`Endpoint::challenge`].

@@ -29,7 +29,7 @@ pub struct Transmit {
 }
 
 /// A packet that was built but did not fit its batch.
-pub(crate) struct Carry {
+pub(crate) struct DeferredPacket {
     bytes: Vec<u8>,
     transmit: Transmit,
 }
@@ -107,7 +107,7 @@ impl Endpoint {
             let Some(next) = self.poll_one(now, slot, out) else { break };
             let fits = next.to == batch.to && next.len <= batch.segment_bytes;
             if !fits {
-                self.carry = Some(Carry { bytes: out.split_off(before), transmit: next });
+                self.carry = Some(DeferredPacket { bytes: out.split_off(before), transmit: next });
                 break;
             }
             segments += 1;

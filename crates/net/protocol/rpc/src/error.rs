@@ -4,6 +4,7 @@
 //! them; the text of an error begins with its word.
 
 use bytes::Bytes;
+use net_types::{Exit, Failure};
 use net_wire::rpc::Status;
 use thiserror::Error;
 
@@ -88,6 +89,31 @@ impl RpcError {
         }
     }
 
+    /// What happened and what to do, for people who use a service and do not know its calls.
+    pub fn explanation(&self) -> String {
+        let again = |why: &str| format!("{why}. It may be restarting: try again");
+        match self {
+            Self::NoRoute(why) => again(&format!("the node cannot be reached ({why})")),
+            Self::Timeout => again("the node does not answer"),
+            Self::Transport | Self::Cancelled => again("the connection to the node has ended"),
+            Self::ServerError { status: Status::NOT_FOUND, .. } => {
+                again("the node does not offer this service now")
+            }
+            Self::ServerError { detail, .. } => {
+                format!("the node has refused the request: {detail}")
+            }
+            Self::Backpressure => {
+                "too many requests are waiting for the node. Try again".to_owned()
+            }
+            Self::TooLarge(why) => format!("the request is too large: {why}"),
+            Self::BadReply(why) => {
+                format!(
+                    "the node's answer cannot be read ({why}). Use the same version as the node"
+                )
+            }
+        }
+    }
+
     /// Whether the same call may succeed when repeated. It may also run twice.
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -163,6 +189,21 @@ impl From<RpcError> for RpcFailure {
             | RpcError::BadReply(_) => (Status::INTERNAL, UPSTREAM),
         };
         Self::new(status, kind, error.to_string())
+    }
+}
+
+impl From<RpcError> for Failure {
+    fn from(error: RpcError) -> Self {
+        let exit = match error {
+            RpcError::Timeout => Exit::Timeout,
+            RpcError::NoRoute(_) | RpcError::Transport => Exit::NotConnected,
+            RpcError::ServerError { .. }
+            | RpcError::Cancelled
+            | RpcError::Backpressure
+            | RpcError::TooLarge(_)
+            | RpcError::BadReply(_) => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
     }
 }
 

@@ -2,18 +2,18 @@
 //!
 //! Invariant: a call counts from before its handler runs until its end.
 
-/// Calls that have a place among those that are worked on.
+/// Calls in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     /// All of them.
     pub(crate) begun: usize,
-    /// Those whose handlers may still answer at once.
+    /// Calls whose handlers may still answer at once.
     pub(crate) fresh: usize,
 }
 
-/// Whether a further call finds a place.
+/// When a slot is free for another call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum SlotAvailability {
     /// Now.
     Free,
     /// Perhaps in a moment.
@@ -22,7 +22,7 @@ pub(crate) enum Place {
     None,
 }
 
-/// Where an open call is.
+/// The stage of an open call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// It waits for a place.
@@ -36,11 +36,11 @@ pub(crate) enum Stage {
 }
 
 impl Load {
-    pub(crate) fn place(self, limit: usize) -> Place {
+    pub(crate) fn place(self, limit: usize) -> SlotAvailability {
         match self {
-            Self { begun, .. } if begun < limit => Place::Free,
-            Self { fresh: 0, .. } => Place::None,
-            _ => Place::Soon,
+            Self { begun, .. } if begun < limit => SlotAvailability::Free,
+            Self { fresh: 0, .. } => SlotAvailability::None,
+            _ => SlotAvailability::Soon,
         }
     }
 

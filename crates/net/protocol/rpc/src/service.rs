@@ -22,7 +22,7 @@ use crate::limits::{
     FREE_BYTES_PER_BYTE, MAX_EARLY_CANCELS, MAX_OPEN_PER_CALLER, MAX_SERVICE_NAME_BYTES,
     MAX_SERVICES, MAX_WORKING_BYTES,
 };
-use crate::load::{Load, Place, Stage};
+use crate::load::{Load, SlotAvailability, Stage};
 use crate::pace::Pace;
 
 /// The word for a refusal because no call of the service is answered within the time that the caller has.
@@ -139,10 +139,10 @@ impl Caller {
 }
 
 /// Whether a further call finds a place at its caller and at its service.
-fn place(caller: Load, service: Option<Load>) -> Place {
+fn place(caller: Load, service: Option<Load>) -> SlotAvailability {
     let left = FREE_PLACES_PER_CALL * caller.begun;
     let of_service = service.map(|s| s.place(MAX_IN_FLIGHT_PER_SERVICE.saturating_sub(left)));
-    caller.place(MAX_IN_FLIGHT_PER_CALLER).max(of_service.unwrap_or(Place::Free))
+    caller.place(MAX_IN_FLIGHT_PER_CALLER).max(of_service.unwrap_or(SlotAvailability::Free))
 }
 
 /// The services of a node, each with a handler `H`, and the calls that are not answered yet.
@@ -178,7 +178,7 @@ fn full(detail: String) -> RpcFailure {
 /// The refusal of a call that finds no place: the limit is the caller's, for all services together, or the
 /// service's.
 fn no_place(caller: Load, service: &str) -> RpcFailure {
-    if caller.place(MAX_IN_FLIGHT_PER_CALLER) == Place::None {
+    if caller.place(MAX_IN_FLIGHT_PER_CALLER) == SlotAvailability::None {
         return full(format!(
             "the node already works on {MAX_IN_FLIGHT_PER_CALLER} calls of this caller, the most for one caller; \
              wait until some have ended"
@@ -240,7 +240,7 @@ impl<H: Clone> Services<H> {
             }
         };
         let place = place(caller.load, Some(entry.load));
-        if place == Place::None {
+        if place == SlotAvailability::None {
             return Admission::Refuse(no_place(caller.load, entry.name.as_str()));
         }
         if count >= MAX_OPEN_PER_CALLER {
@@ -263,7 +263,7 @@ impl<H: Clone> Services<H> {
             let detail = format!("{} takes {least:?} at least", entry.name.as_str());
             return Admission::Refuse(RpcFailure::new(Status::TIMEOUT, TOO_SLOW, detail));
         }
-        let is_free = place == Place::Free;
+        let is_free = place == SlotAvailability::Free;
         let stage = if is_free { Stage::Fresh } else { Stage::Waiting };
         slot.insert(OpenCall { service, stage, bytes, since: None, stop: None });
         caller.bytes += bytes;
@@ -286,7 +286,7 @@ impl<H: Clone> Services<H> {
         // A service that was removed meanwhile still answers.
         let mut entry = self.by_hash.get_mut(&open.service);
         match place(caller.load, entry.as_ref().map(|e| e.load)) {
-            Place::Free => {
+            SlotAvailability::Free => {
                 open.stage = Stage::Fresh;
                 caller.load.begin();
                 if let Some(entry) = &mut entry {
@@ -294,8 +294,8 @@ impl<H: Clone> Services<H> {
                 }
                 Admission::Run(())
             }
-            Place::Soon => Admission::Wait(()),
-            Place::None => {
+            SlotAvailability::Soon => Admission::Wait(()),
+            SlotAvailability::None => {
                 let name = entry.as_ref().map_or("the service", |entry| entry.name.as_str());
                 let failure = no_place(caller.load, name);
                 self.take(session, call, false);

@@ -20,7 +20,7 @@ use crate::timer::{Timer, TimerTable};
 pub(crate) struct AckRequest {
     /// A window is to be written; it may wait for a ride.
     pub(crate) is_owed: bool,
-    /// What is owed is not to wait.
+    /// Send the acknowledgement now.
     pub(crate) is_urgent: bool,
     /// Something was lost, overtaken or repeated.
     pub(crate) is_disorder: bool,

@@ -24,9 +24,9 @@ const PROOF_TIME: Duration = Duration::from_secs(3);
 
 /// What a challenge is to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum ChallengePurpose {
     /// Whether the peer is there.
-    Place,
+    Address,
     /// Which of several paths is the quickest.
     Time,
     /// Whether the path, which leads to the peer, carries full packets both ways.
@@ -39,7 +39,7 @@ pub(crate) struct Candidate {
     challenge: [u8; 8],
     pub(crate) first_asked_at: Instant,
     pub(crate) asked_at: Instant,
-    pub(crate) question: Question,
+    pub(crate) question: ChallengePurpose,
     ask_again_at: Instant,
     expires: Instant,
 }
@@ -58,10 +58,10 @@ impl Candidates {
         &mut self,
         now: Instant,
         path: Path,
-        question: Question,
+        question: ChallengePurpose,
         interval: Duration,
         fresh: impl FnOnce() -> [u8; 8],
-    ) -> Option<([u8; 8], Question)> {
+    ) -> Option<([u8; 8], ChallengePurpose)> {
         const PACE: Duration = Duration::from_secs(1).checked_div(PATH_CHALLENGES_PER_SEC).unwrap();
         let known = self.all.iter().position(|c| c.path == path);
         let is_due = match known {

@@ -17,7 +17,7 @@ use net_types::{Instant, TokenBucket};
 use crate::limits::{INITIAL_CWND_PACKETS, MAX_CWND_BYTES, MIN_CWND_PACKETS, PATH_MEMORY};
 
 use delivery::Delivery;
-pub(crate) use delivery::{Landed, Rate, Stamp};
+pub(crate) use delivery::{AckedPackets, Rate, Stamp};
 
 /// What may leave at once: drivers wake up late by a millisecond or two, and make up for it. On long paths it
 /// is more, as a part of the round trip: they are late by ten where processors are busy.
@@ -65,7 +65,7 @@ pub(crate) trait Controller {
     fn least_rtt(&self) -> Duration;
 }
 
-/// What is measured of a path, and who decides by it.
+/// The measurements of a path, and its congestion controller.
 #[derive(Clone, Debug)]
 pub(crate) struct Congestion<C = bbr::Bbr> {
     controller: C,
@@ -137,7 +137,7 @@ impl<C: Controller> Congestion<C> {
     pub(crate) fn on_landed(
         &mut self,
         now: Instant,
-        landed: &Landed,
+        landed: &AckedPackets,
         rtt: Option<Duration>,
         in_flight: usize,
     ) {

@@ -51,9 +51,8 @@ fn limit(index: u16, count: u16, len: usize) -> usize {
 
 /// A message under way.
 ///
-/// All fragments but the last are equally long, so each has its place in the buffer. One that comes
-/// early waits in the stash until the buffer reaches its place: the two never hold more than the
-/// message has.
+/// All fragments but the last are equally long, so each has its place in the buffer. An early fragment waits in
+/// the stash until the buffer reaches its place: the two never hold more than the message has.
 #[derive(Debug)]
 struct Partial {
     /// Fragments at their places, with zeros where one is missing.

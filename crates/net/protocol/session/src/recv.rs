@@ -61,7 +61,7 @@ struct Held {
     payload: Vec<u8>,
 }
 
-/// How a packet stands to those that came before it.
+/// Whether a packet arrived in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Next to the newest, or above it and nothing before it is newly missing.

@@ -22,7 +22,7 @@ use crate::limits::{MAX_REORDER_PACKETS, MAX_STREAM_QUEUE_PACKETS, MAX_STREAM_WI
 use crate::reassembly::first_charge;
 pub(crate) use body::{Body, whole_message_bytes, window_cost};
 use body::{EVENT_PREFIX, RIDER_BYTES, fragmentation, packed_message_bytes};
-pub(crate) use flight::{Acked, Arrived, Flying, LostPackets};
+pub(crate) use flight::{Acked, Arrived, InFlight, LostPackets};
 use flight::{Lost, Sent, State};
 pub(crate) use timers::Resend;
 use timers::WindowProbe;
@@ -66,7 +66,7 @@ pub(crate) struct SendStream {
     begun: VecDeque<usize>,
     begun_bytes: usize,
     /// Packets in the state of being under way.
-    flying: Flying,
+    flying: InFlight,
     /// Packets from here on tell the round trip when they are acknowledged. A loss on an unreliable
     /// stream keeps back the acknowledgement of what was under way with it.
     sample_from: u64,
@@ -106,7 +106,7 @@ impl SendStream {
             unacked_bytes: 0,
             begun: VecDeque::new(),
             begun_bytes: 0,
-            flying: Flying::default(),
+            flying: InFlight::default(),
             sample_from: 0,
             progress_at: Instant::ZERO,
             timeouts: 0,
@@ -126,7 +126,7 @@ impl SendStream {
             Queued::Long { message, offset, .. } => message.len() - offset,
         });
         assert_eq!(self.queued_bytes, queued.sum::<usize>());
-        let mut flying = Flying::default();
+        let mut flying = InFlight::default();
         for sent in self.in_flight.iter().filter(|s| s.state == State::InFlight) {
             flying.take_off(&sent.body);
         }
@@ -264,7 +264,7 @@ impl SendStream {
     }
 
     /// Packets that the congestion window counts.
-    pub(crate) fn in_flight(&self) -> Flying {
+    pub(crate) fn in_flight(&self) -> InFlight {
         self.flying
     }
 

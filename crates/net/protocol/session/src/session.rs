@@ -7,9 +7,9 @@
 
 mod drain;
 mod interface;
+mod keepalive;
 mod paths;
 mod receive;
-mod rest;
 mod timers;
 mod transmit;
 
@@ -34,8 +34,8 @@ use crate::streams::Streams;
 use crate::timer::{Timer, TimerTable};
 use crate::{CloseCause, Context, Event, OpenError, StreamConfig};
 use drain::Drain;
+use keepalive::Keepalive;
 use paths::PathState;
-use rest::Rest;
 
 pub use interface::{
     Memory, Outgoing, Path, Phase, SendError, SessionParams, Stats, StreamRoom, Undelivered,
@@ -66,7 +66,7 @@ pub struct Session {
     acks: AckDebt,
     timers: TimerTable,
     heartbeat_interval: Duration,
-    rest: Rest,
+    rest: Keepalive,
     is_heartbeat_due: bool,
     last_heartbeat: Option<(Heartbeat, Instant)>,
     created: Instant,
@@ -121,7 +121,7 @@ impl Session {
             acks: AckDebt::default(),
             timers: TimerTable::default(),
             heartbeat_interval: p.heartbeat_interval,
-            rest: Rest::new(now, p.may_rest, p.heartbeat_interval),
+            rest: Keepalive::new(now, p.may_rest, p.heartbeat_interval),
             is_heartbeat_due: false,
             last_heartbeat: None,
             created: now,
@@ -155,13 +155,13 @@ impl Session {
     }
 
     /// Whether the path before this one was left for its silence.
-    pub fn has_fled(&self) -> bool {
+    pub fn has_failed_over(&self) -> bool {
         self.path_state.is_refuge
     }
 
     /// The handshake went by several paths, so the peer may be at another one than this session's. Until
     /// it answers a challenge, it gets nothing by which an attacker could flood the path.
-    pub fn doubt_path(&mut self) {
+    pub fn require_path_validation(&mut self) {
         self.path_state.is_proved = false;
     }
 
@@ -195,9 +195,9 @@ impl Session {
 
     /// Bytes that the peer has not acknowledged on a stream, or had not when the stream was reset by this side
     /// or the session closed.
-    pub fn left_on(&self, stream: StreamId) -> usize {
+    pub fn unacknowledged_bytes(&self, stream: StreamId) -> usize {
         if self.phase != Phase::Closed {
-            return self.streams.left_on(stream);
+            return self.streams.unacknowledged_bytes(stream);
         }
         self.left.iter().find(|(id, _)| *id == stream).map_or(0, |(_, bytes)| *bytes)
     }

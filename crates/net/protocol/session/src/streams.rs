@@ -108,7 +108,7 @@ impl Stream {
     }
 }
 
-/// What is counted of a stream, and of all streams.
+/// The counters of one stream, or of all streams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sums {
     /// Bytes that wait to be sent.
@@ -276,9 +276,12 @@ impl Streams {
     }
 
     /// Bytes of messages that the peer has not acknowledged on a stream, or had not when this side reset it.
-    pub(crate) fn left_on(&self, id: StreamId) -> usize {
+    pub(crate) fn unacknowledged_bytes(&self, id: StreamId) -> usize {
         let stream = self.find(id).and_then(|slot| self.get(slot));
-        stream.map_or_else(|| self.resets.left_on(id), |s| s.send.undelivered_message_bytes())
+        stream.map_or_else(
+            || self.resets.unacknowledged_bytes(id),
+            |s| s.send.undelivered_message_bytes(),
+        )
     }
 
     /// Bytes that wait on a stream to be sent, and those that the peer's application has not taken.
@@ -455,7 +458,7 @@ impl Streams {
     fn end(&mut self, ctx: &mut Context<'_>, slot: usize, reason: ResetReason, by_peer: bool) {
         let Some(stream) = self.get(slot) else { return };
         let (stream_id, event) = (stream.id, stream.event(StreamEvent::Reset { reason, by_peer }));
-        let left = self.left_on(stream_id);
+        let left = self.unacknowledged_bytes(stream_id);
         self.remove(slot, gone(stream_id));
         ctx.counters.stream_reset(reason);
         ctx.events.push_back(event);

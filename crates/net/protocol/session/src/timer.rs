@@ -59,7 +59,7 @@ impl Timer {
     ];
 }
 
-/// The deadline of each reason; of one that has none, a point that never comes.
+/// The deadline of each timer; an unset timer has a deadline that never comes.
 #[derive(Clone, Debug)]
 pub(crate) struct TimerTable([Instant; Timer::ALL.len()]);
 

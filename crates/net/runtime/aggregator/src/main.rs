@@ -82,7 +82,7 @@ async fn run(cli: &Cli) -> Result<(), String> {
         let mut out = std::io::stdout().lock();
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|e| e.to_string())?;
     }
-    signals.come().await;
+    signals.recv().await;
     drop(served);
     node.shutdown().await;
     Ok(())

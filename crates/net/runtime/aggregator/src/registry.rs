@@ -33,7 +33,7 @@ pub mod kinds {
     pub const REJECTED: &str = "spawn-rejected";
 }
 
-/// What is asked of a group.
+/// A requested change to a group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// Its name: letters, digits, `-` and `_`.

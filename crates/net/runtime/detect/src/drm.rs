@@ -11,7 +11,7 @@ use net_caps::{Amount, Gpu};
 use crate::{Fault, Found, Roots, gigabytes, plain};
 
 /// Looks at each card. Those of NVIDIA are asked through their library.
-pub(crate) fn look(roots: &Roots, found: &mut Found) {
+pub(crate) fn scan(roots: &Roots, found: &mut Found) {
     let folders = fs::read_dir(roots.sys.join("class/drm")).into_iter().flatten().flatten();
     let mut cards: Vec<_> = folders.map(|folder| folder.path()).collect();
     cards.sort();

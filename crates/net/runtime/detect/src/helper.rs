@@ -79,7 +79,7 @@ impl Helper {
 
     /// Asks the drivers and adds what they say. While they do not answer, what they said last counts for a
     /// while.
-    pub(crate) fn look(&mut self, now: Instant, found: &mut Found) {
+    pub(crate) fn scan(&mut self, now: Instant, found: &mut Found) {
         let mut command = self.command();
         command.args(&self.library);
         let (lines, fault) = self.asking.run(command, self.times[0]);

@@ -67,7 +67,7 @@ pub struct Fault {
     pub reason: String,
 }
 
-/// What a machine has.
+/// The detected resources of a machine.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Detection {
     /// As its node announces it.
@@ -150,9 +150,9 @@ impl Detector {
     /// Looks at everything. It blocks, and fails only for settings that cannot be meant.
     pub fn detect(&mut self, now: Instant) -> Result<Detection, BadSet> {
         let mut found = Found::default();
-        machine::look(&self.roots, &mut found);
-        drm::look(&self.roots, &mut found);
-        self.helper.look(now, &mut found);
+        machine::scan(&self.roots, &mut found);
+        drm::scan(&self.roots, &mut found);
+        self.helper.scan(now, &mut found);
         let given = self.settings.tags.iter();
         let given = given.fold(CapabilitySet::builder(), |given, tag| given.tag(tag)).build()?;
         let set = CapabilitySet::builder().hardware(&found.hardware).software(&found.software);

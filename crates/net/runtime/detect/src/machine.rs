@@ -28,7 +28,7 @@ const CPU_FEATURES: [&str; 16] = [
 ];
 
 /// Looks at everything but graphics processors.
-pub(crate) fn look(roots: &Roots, found: &mut Found) {
+pub(crate) fn scan(roots: &Roots, found: &mut Found) {
     let limits = cgroup::limits(roots);
     cpus(roots, limits.cpus, found);
     memory(roots, limits.memory, found);

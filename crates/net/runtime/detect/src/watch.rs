@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use net_caps::{CapabilitySet, Tag};
 
-use crate::limits::{MACHINE_LOOK_INTERVAL, MIN_LOOK_PAUSE, WAKE_LOOK_INTERVAL};
+use crate::limits::{MACHINE_SCAN_INTERVAL, MIN_SCAN_PAUSE, WAKE_POLL_INTERVAL};
 use crate::{Detector, Fault, Settings};
 
 /// A thread that tells what a machine has, until this is dropped.
@@ -31,7 +31,7 @@ impl Watch {
     ) -> io::Result<Self> {
         let (again, asked) = sync_channel(1);
         let watch = move || {
-            let mut said = Said::default();
+            let mut said = LastReport::default();
             loop {
                 let found = settings().and_then(|settings| {
                     detector.set(settings);
@@ -52,8 +52,8 @@ impl Watch {
         Ok(Self(again))
     }
 
-    /// Looks again as soon as [`MIN_LOOK_PAUSE`] allows, such as after a change of the settings.
-    pub fn look(&self) {
+    /// Looks again as soon as [`MIN_SCAN_PAUSE`] allows, such as after a change of the settings.
+    pub fn refresh(&self) {
         // If it is full, a look is due already.
         _ = self.0.try_send(());
     }
@@ -69,12 +69,12 @@ fn wait(
     let last = clock();
     let mut is_due = woke(last);
     loop {
-        let pause = if is_due { MIN_LOOK_PAUSE } else { MACHINE_LOOK_INTERVAL };
+        let pause = if is_due { MIN_SCAN_PAUSE } else { MACHINE_SCAN_INTERVAL };
         let left = pause.saturating_sub(clock() - last);
         if left.is_zero() {
             return true;
         }
-        match asked(left.min(WAKE_LOOK_INTERVAL)) {
+        match asked(left.min(WAKE_POLL_INTERVAL)) {
             Ok(()) => is_due = true,
             Err(RecvTimeoutError::Timeout) => is_due |= woke(clock()),
             Err(RecvTimeoutError::Disconnected) => return false,
@@ -82,15 +82,15 @@ fn wait(
     }
 }
 
-/// What was told last.
+/// The last report.
 #[derive(Debug, Default)]
-struct Said {
+struct LastReport {
     set: Option<Arc<CapabilitySet>>,
     faults: Vec<Fault>,
     error: Option<String>,
 }
 
-impl Said {
+impl LastReport {
     fn note_set(
         &mut self,
         set: CapabilitySet,
@@ -172,10 +172,10 @@ mod tests {
     #[test]
     fn looks_that_are_asked_for_all_the_time_have_a_pause_between_them() {
         let never = Duration::MAX;
-        assert_eq!(rest(never, Duration::from_millis(1)), MIN_LOOK_PAUSE);
-        assert_eq!(rest(Duration::ZERO, never), MIN_LOOK_PAUSE);
-        assert_eq!(rest(never, never), MACHINE_LOOK_INTERVAL);
-        assert_eq!(rest(WAKE_LOOK_INTERVAL * 3, never), WAKE_LOOK_INTERVAL * 3);
+        assert_eq!(rest(never, Duration::from_millis(1)), MIN_SCAN_PAUSE);
+        assert_eq!(rest(Duration::ZERO, never), MIN_SCAN_PAUSE);
+        assert_eq!(rest(never, never), MACHINE_SCAN_INTERVAL);
+        assert_eq!(rest(WAKE_POLL_INTERVAL * 3, never), WAKE_POLL_INTERVAL * 3);
         assert!(!wait(Instant::now, |_| false, |_| Err(RecvTimeoutError::Disconnected)));
     }
 }

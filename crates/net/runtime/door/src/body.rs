@@ -27,13 +27,13 @@ impl Client {
         if !self.is_known() || !has_large_body(headers) {
             return Ok(BodyPermit(None));
         }
-        let permit = self.places().begin_large_body(self).then(|| BodyPermit(Some(self.clone())));
+        let permit = self.slots().begin_large_body(self).then(|| BodyPermit(Some(self.clone())));
         permit.ok_or(TooManyBodies)
     }
 }
 
 impl Drop for BodyPermit {
     fn drop(&mut self) {
-        self.0.iter().for_each(|client| client.places().end_large_body(client));
+        self.0.iter().for_each(|client| client.slots().end_large_body(client));
     }
 }

@@ -9,11 +9,11 @@ use tokio::sync::Notify;
 
 use crate::ledger::Source;
 use crate::limits::{MAX_STRANGER_CONNECTION_BYTES, STRANGER_TURN_BYTES};
-use crate::places::{Places, Quota};
+use crate::slots::{Quota, Slots};
 
-/// The stages of a connection, in their order. They change under the lock of [`Places`].
+/// The stages of a connection, in their order. They change under the lock of [`Slots`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum Stage {
     /// A stranger that the door does not read from yet.
     Unread,
     /// A stranger that is charged for its memory.
@@ -37,8 +37,8 @@ struct State {
     id: u64,
     peer: SocketAddr,
     door: Arc<Quota>,
-    places: Arc<Places>,
-    standing: AtomicU8,
+    slots: Arc<Slots>,
+    stage: AtomicU8,
     changed: Notify,
     is_certified: AtomicBool,
     /// All charges of a stranger, in bytes.
@@ -47,20 +47,20 @@ struct State {
     turn: AtomicUsize,
     /// Requests that are not answered yet.
     requests: AtomicUsize,
-    /// The value of [`Places::uses`] when the client was last active.
+    /// The value of [`Slots::uses`] when the client was last active.
     last_use: AtomicU64,
 }
 
 impl Client {
-    pub(crate) fn new(id: u64, peer: SocketAddr, door: Arc<Quota>, places: Arc<Places>) -> Self {
-        let (standing, changed, is_certified, charges, requests, last_use) = Default::default();
+    pub(crate) fn new(id: u64, peer: SocketAddr, door: Arc<Quota>, slots: Arc<Slots>) -> Self {
+        let (stage, changed, is_certified, charges, requests, last_use) = Default::default();
         let turn = AtomicUsize::new(STRANGER_TURN_BYTES);
         Self(Arc::new(State {
             id,
             peer,
             door,
-            places,
-            standing,
+            slots,
+            stage,
             changed,
             is_certified,
             charges,
@@ -82,7 +82,7 @@ impl Client {
 
     /// Closes the connection, to make room for other clients.
     pub fn evict(&self) {
-        self.0.places.remove(self);
+        self.0.slots.remove(self);
     }
 
     /// Whether the client has shown a TLS certificate that the door trusts.
@@ -92,15 +92,15 @@ impl Client {
 
     /// Whether the client has proven itself.
     pub fn is_known(&self) -> bool {
-        self.standing() == Standing::Known
+        self.stage() == Stage::Known
     }
 
     /// Tells the door that the client has shown valid credentials, or needs none. Call it before you read a
     /// large body. This gives the client a lasting place, and no rights.
     pub fn prove(&self) {
-        if self.standing() == Standing::Stranger {
+        if self.stage() == Stage::Stranger {
             self.note_use();
-            self.0.places.prove(self);
+            self.0.slots.prove(self);
         }
     }
 
@@ -108,7 +108,7 @@ impl Client {
     /// bytes, and for HTTP requests and their answers.
     pub fn charge(&self, bytes: usize) {
         if !self.is_known() {
-            self.0.places.charge(self, bytes);
+            self.0.slots.charge(self, bytes);
         }
     }
 
@@ -119,19 +119,19 @@ impl Client {
 
     /// Returns once the door has given the client's place to another client.
     pub(crate) async fn closed(&self) {
-        self.reaches(Standing::Closed).await;
+        self.reaches(Stage::Closed).await;
     }
 
     /// Waits for the memory to read from the client.
     pub(crate) async fn admitted(&self) {
-        self.0.places.request_memory(self);
-        self.reaches(Standing::Stranger).await;
+        self.0.slots.request_memory(self);
+        self.reaches(Stage::Stranger).await;
     }
 
-    pub(crate) async fn reaches(&self, standing: Standing) {
+    pub(crate) async fn reaches(&self, stage: Stage) {
         loop {
             let changed = self.0.changed.notified();
-            if self.standing() >= standing {
+            if self.stage() >= stage {
                 return;
             }
             changed.await;
@@ -155,17 +155,17 @@ impl Client {
         &self.0.door
     }
 
-    pub(crate) fn places(&self) -> &Places {
-        &self.0.places
+    pub(crate) fn slots(&self) -> &Slots {
+        &self.0.slots
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        use Standing::{Closed, Gone, Known, Stranger, Unread};
-        [Unread, Stranger, Known, Closed, Gone][usize::from(self.0.standing.load(Relaxed))]
+    pub(crate) fn stage(&self) -> Stage {
+        use Stage::{Closed, Gone, Known, Stranger, Unread};
+        [Unread, Stranger, Known, Closed, Gone][usize::from(self.0.stage.load(Relaxed))]
     }
 
-    pub(crate) fn set_standing(&self, standing: Standing) {
-        self.0.standing.store(standing as u8, Relaxed);
+    pub(crate) fn set_standing(&self, stage: Stage) {
+        self.0.stage.store(stage as u8, Relaxed);
         self.0.changed.notify_waiters();
     }
 
@@ -198,7 +198,7 @@ impl Client {
     }
 
     fn note_use(&self) {
-        self.0.last_use.store(self.0.places.uses.fetch_add(1, Relaxed), Relaxed);
+        self.0.last_use.store(self.0.slots.uses.fetch_add(1, Relaxed), Relaxed);
     }
 
     /// When a known client without open requests was last active.
@@ -209,27 +209,27 @@ impl Client {
 }
 
 /// Holds the place and the memory of a connection until it is dropped.
-pub(crate) struct Place(pub(crate) Client);
+pub(crate) struct SlotGuard(pub(crate) Client);
 
-impl Place {
+impl SlotGuard {
     pub(crate) fn begin_request(self: &Arc<Self>) -> OpenRequest {
         self.0.0.requests.fetch_add(1, Relaxed);
         OpenRequest(self.clone())
     }
 }
 
-impl Drop for Place {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        self.0.places().leave(&self.0);
+        self.0.slots().leave(&self.0);
     }
 }
 
 /// Keeps a client from counting as idle. It also holds the place, since a request may outlive its connection.
-pub(crate) struct OpenRequest(Arc<Place>);
+pub(crate) struct OpenRequest(Arc<SlotGuard>);
 
 impl Drop for OpenRequest {
     fn drop(&mut self) {
-        let Place(client) = &*self.0;
+        let SlotGuard(client) = &*self.0;
         client.note_use();
         client.0.requests.fetch_sub(1, Relaxed);
     }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::client::{Client, Place};
+use crate::client::{Client, SlotGuard};
 use crate::limits::DOOR_IDLE_TIMEOUT;
 use crate::stop::Stop;
 
@@ -30,7 +30,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub struct Connection {
     /// The bytes, decrypted if the door has TLS. One task reads and writes them.
     pub stream: Box<dyn Stream>,
-    pub(crate) place: Arc<Place>,
+    pub(crate) place: Arc<SlotGuard>,
 }
 
 impl Connection {
@@ -63,7 +63,7 @@ impl IdleTimer {
 /// A TCP connection within the limits of its door.
 pub(crate) struct Socket {
     tcp: TcpStream,
-    place: Arc<Place>,
+    place: Arc<SlotGuard>,
     idle_limit: Option<Duration>,
     idle: IdleTimer,
     closed: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -77,7 +77,7 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(
         tcp: TcpStream,
-        place: Arc<Place>,
+        place: Arc<SlotGuard>,
         idle_limit: Option<Duration>,
         mut stop: Stop,
     ) -> Self {
@@ -129,7 +129,7 @@ impl Socket {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        while self.client().places().is_crowded() {
+        while self.client().slots().is_crowded() {
             let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(CROWDED_PAUSE)));
             ready!(pause.as_mut().poll(cx));
             self.pause = None;

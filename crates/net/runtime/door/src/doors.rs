@@ -11,13 +11,14 @@ use std::time::Duration;
 use prometheus::core::Collector;
 use rustix::process::{Resource, getrlimit};
 use thiserror::Error;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::listener::{DoorConfig, Listener};
 use crate::metrics::DoorMetrics;
-use crate::places::Places;
+use crate::slots::Slots;
 use crate::stop::{Phase, Stop};
 
 /// A listener for one foreign protocol.
@@ -50,10 +51,12 @@ pub struct OpenError {
 pub struct Doors {
     metrics: DoorMetrics,
     phase: watch::Sender<Phase>,
-    places: Arc<Places>,
+    slots: Arc<Slots>,
     open: JoinSet<()>,
-    /// Runs [`Places::count_rounds`] once a door is open.
+    /// Runs [`Slots::count_rounds`] once a door is open.
     rounds: JoinSet<()>,
+    /// Serves the doors, if not the runtime that opens them.
+    runtime: Option<Handle>,
 }
 
 impl Default for Doors {
@@ -67,14 +70,20 @@ impl Doors {
     pub fn new() -> Self {
         let (phase, metrics) = (watch::Sender::new(Phase::Serving), DoorMetrics::new());
         let descriptors = getrlimit(Resource::Nofile).current.and_then(|most| most.try_into().ok());
-        let places = Places::new(descriptors.unwrap_or(usize::MAX), metrics.stranger_bytes.clone());
+        let slots = Slots::new(descriptors.unwrap_or(usize::MAX), metrics.stranger_bytes.clone());
         let (open, rounds) = Default::default();
-        Self { metrics, phase, places: Arc::new(places), open, rounds }
+        Self { metrics, phase, slots: Arc::new(slots), open, rounds, runtime: None }
+    }
+
+    /// Has another runtime serve all doors that open from now on.
+    #[must_use]
+    pub fn on(self, runtime: Handle) -> Self {
+        Self { runtime: Some(runtime), ..self }
     }
 
     /// The number of known clients that all doors together have descriptors for.
     pub fn capacity(&self) -> usize {
-        self.places.known
+        self.slots.known
     }
 
     /// The metrics of all doors, those that open later included.
@@ -88,16 +97,19 @@ impl Doors {
         mut door: D,
         config: DoorConfig,
     ) -> Result<SocketAddr, OpenError> {
+        // Sockets and tasks belong to the runtime in which they are made.
+        let runtime = self.runtime.clone();
+        let _entered = runtime.as_ref().map(Handle::enter);
         let addr = config.addr;
         let failed = |source| OpenError { name: D::NAME, addr, source };
         let stop = Stop::new(self.phase.subscribe());
         let meter = self.metrics.of(D::NAME);
-        let listener = Listener::bind(D::NAME, config, self.places.clone(), meter, stop.clone());
+        let listener = Listener::bind(D::NAME, config, self.slots.clone(), meter, stop.clone());
         let listener = listener.map_err(failed)?;
         let addr = listener.local_addr().map_err(failed)?;
         door.bind(addr).map_err(failed)?;
         if self.rounds.is_empty() {
-            self.rounds.spawn(self.places.clone().count_rounds());
+            self.rounds.spawn(self.slots.clone().count_rounds());
         }
         self.open.spawn(async move {
             if let Err(error) = door.serve(listener, stop).await {

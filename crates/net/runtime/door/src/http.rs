@@ -34,8 +34,8 @@ const HEADER_BYTES: usize = 256;
 /// The charge for an answer of unknown length: the write buffer, and the part that waits for it.
 const STREAM_BYTES: usize = 2 * MAX_HTTP_HEAD_BYTES;
 
-type Answer = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
-type Handler = dyn Fn(Request<Incoming>) -> Answer + Send + Sync;
+type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+type Handler = dyn Fn(Request<Incoming>) -> ResponseFuture + Send + Sync;
 
 /// Serves routes over HTTP/1.1 until `stop` is requested, then finishes open requests and returns. Guard the
 /// routes against web pages of other sites: [`Hosts::guard`](crate::Hosts::guard).
@@ -72,7 +72,7 @@ pub async fn serve_requests<F, B>(
     B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
     // Without these types, the server is compiled once for all doors.
-    let handler = Arc::new(move |request| -> Answer {
+    let handler = Arc::new(move |request| -> ResponseFuture {
         let answer = answer(request);
         Box::pin(async move { answer.await.map(Body::new) })
     });

@@ -1,7 +1,7 @@
-//! Shares the thread between strangers and the rest of the program.
+//! Shares the threads between strangers and the rest of the program.
 //!
-//! Doors run beside consensus. A thousand strangers that each keep the thread for a few milliseconds would
-//! delay its heartbeats by seconds. So strangers take turns, and pause for as long as they have worked.
+//! Doors run beside other work. A thousand strangers that each keep a thread for a few milliseconds would
+//! delay it by seconds. So strangers take turns, and pause for as long as they have worked.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use net_types::lock;
 use tokio::sync::Semaphore;
 
-use crate::client::{Client, Standing};
+use crate::client::{Client, Stage};
 
 /// Strangers of one lane that may work or pause at the same time.
 const TURNS: usize = 4;
@@ -58,13 +58,13 @@ impl Client {
     }
 
     async fn take_turns<T>(&self, mut work: Pin<&mut (dyn Future<Output = T> + Send)>) -> T {
-        while self.standing() == Standing::Stranger {
-            let lane = self.places().lane(self);
+        while self.stage() == Stage::Stranger {
+            let lane = self.slots().lane(self);
             let turn = tokio::select! {
                 biased;
                 turn = lane.turns.acquire() => turn,
                 // Another request of the connection may prove the client.
-                () = self.reaches(Standing::Known) => break,
+                () = self.reaches(Stage::Known) => break,
             };
             let begun = Instant::now();
             self.begin_turn();

@@ -25,8 +25,8 @@ mod ledger;
 pub mod limits;
 mod listener;
 mod metrics;
-mod places;
 mod scrape;
+mod slots;
 mod stop;
 
 pub use body::{BodyPermit, TooManyBodies, has_large_body};

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::client::Place;
+use crate::client::SlotGuard;
 use crate::connection::{Connection, Socket, Stream};
 use crate::hosts::Hosts;
 use crate::limits::{
@@ -23,7 +23,7 @@ use crate::limits::{
     MAX_DOOR_CONNECTIONS, STRANGER_PATIENCE,
 };
 use crate::metrics::Meter;
-use crate::places::{Places, Quota};
+use crate::slots::{Quota, Slots};
 use crate::stop::Stop;
 
 /// How much a door takes on.
@@ -150,7 +150,7 @@ pub struct Listener {
     tls: Option<Arc<dyn Encrypt>>,
     hosts: Hosts,
     idle: Option<Duration>,
-    places: Arc<Places>,
+    slots: Arc<Slots>,
     quota: Arc<Quota>,
     /// Connections that are not ready for the protocol yet. Each ends with `None` if it fails.
     arriving: JoinSet<Option<Connection>>,
@@ -161,7 +161,7 @@ impl Listener {
     pub(crate) fn bind(
         name: &'static str,
         config: DoorConfig,
-        places: Arc<Places>,
+        slots: Arc<Slots>,
         meter: Meter,
         stop: Stop,
     ) -> io::Result<Self> {
@@ -180,7 +180,7 @@ impl Listener {
             hosts: config.hosts,
             tls: config.tls,
             idle,
-            places,
+            slots,
             quota: Arc::new(Quota { name, meter, limit, known: 0.into() }),
             arriving: JoinSet::new(),
             stop,
@@ -212,7 +212,7 @@ impl Listener {
                     return connection;
                 },
                 (tcp, peer) = self.socket.accept() => {
-                    let place = Arc::new(self.places.enter(&self.quota, peer));
+                    let place = Arc::new(self.slots.enter(&self.quota, peer));
                     let (tls, stop) = (self.tls.clone(), self.stop.clone());
                     self.arriving.spawn(arrive(tcp, place, tls, self.idle, stop));
                 }
@@ -224,7 +224,7 @@ impl Listener {
 /// Waits for the first byte of a client and for the memory to read it, and does the handshake.
 async fn arrive(
     tcp: TcpStream,
-    place: Arc<Place>,
+    place: Arc<SlotGuard>,
     tls: Option<Arc<dyn Encrypt>>,
     idle: Option<Duration>,
     stop: Stop,

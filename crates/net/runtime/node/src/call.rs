@@ -14,7 +14,7 @@ use net_types::{CallId, Instant, NodeId};
 use tokio::sync::oneshot;
 
 use crate::shared::Shared;
-use crate::state::{Core, Tell};
+use crate::state::{Core, ResultSender};
 use crate::{ConnectError, MeshNode};
 
 /// Time after its deadline in which the driver ends a call. Beyond it the driver is held up by a handler, and
@@ -172,7 +172,7 @@ impl MeshNode {
             return Err(RpcError::Cancelled);
         }
         let now = self.shared.now();
-        let call = core.rpc(now, |rpc, cx| rpc.call(cx, peer, &request, Tell(tell)))?;
+        let call = core.rpc(now, |rpc, cx| rpc.call(cx, peer, &request, ResultSender(tell)))?;
         let Some(call) = call else { return Ok(None) };
         self.shared.watch_deadline(&mut core, now + options.deadline);
         core.wake();

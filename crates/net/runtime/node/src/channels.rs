@@ -27,7 +27,7 @@ use crate::watch::Watch;
 
 /// Publishes on one channel, until it is dropped.
 ///
-/// What was published by then still reaches the subscribers, while the node runs.
+/// Events published by then still reach the subscribers, while the node runs.
 #[must_use = "the channel closes when its publisher is dropped"]
 pub struct Publisher {
     shared: Arc<Shared>,
@@ -212,7 +212,7 @@ impl Subscription {
                 return Ok(());
             }
             let core = self.shared.lock();
-            let standing = core.mesh.get(core.channels).standing(self.id);
+            let standing = core.mesh.get(core.channels).subscription_status(self.id);
             if let Some(reason) = standing.refused.filter(|_| standing.asked == 0) {
                 return Err(SubscribeError::Refused(reason));
             }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use net_mesh_core::{ConfigError, DialError, EndpointConfig, Protocols};
+use net_types::{Exit, Failure};
 use thiserror::Error;
 
 use crate::limits::SHUTDOWN_LINGER;
@@ -80,4 +81,20 @@ pub enum ConnectError {
     /// The node shuts down.
     #[error("the node is shutting down")]
     Closed,
+}
+
+impl From<BindError> for Failure {
+    fn from(error: BindError) -> Self {
+        let exit = match error {
+            BindError::Config(_) => Exit::Usage,
+            BindError::Socket { .. } | BindError::Random(_) => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
+    }
+}
+
+impl From<ConnectError> for Failure {
+    fn from(error: ConnectError) -> Self {
+        Self::new(Exit::NotConnected, error.to_string())
+    }
 }

@@ -102,13 +102,13 @@ impl MeshNode {
     /// What neighbours did that no correct node does.
     pub fn suspicions(&self) -> Vec<(NodeId, Suspicion)> {
         let suspicions = self.with_discovery(|discovery, now| {
-            let of = |(id, standing): (NodeId, &net_discovery::Standing)| {
+            let of = |(id, standing): (NodeId, &net_discovery::NeighbourStatus)| {
                 let faults =
                     net_discovery::Fault::ALL.map(|f| (f.label(), standing.counts[f as usize]));
                 let faults = faults.into_iter().filter(|(_, count)| *count > 0).collect();
                 (id, Suspicion { faults, factor: standing.factor(now) })
             };
-            discovery.standings().map(of).collect()
+            discovery.neighbour_statuses().map(of).collect()
         });
         suspicions.unwrap_or_default()
     }

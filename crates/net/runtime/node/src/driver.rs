@@ -59,8 +59,8 @@ const ERRORS_PER_PAUSE: u32 = 64;
 /// Time before the next attempt when nothing but errors comes.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
-/// The pauses while receiving fails. An error is mostly that of one datagram or peer, after which the next
-/// call works. Only many in a row bring a pause, so that one that persists does not keep a core busy.
+/// The pauses while receiving fails. An error is mostly that of one datagram or peer, after which the next call
+/// works. Only many in a row bring a pause, so that a persistent error does not keep a core busy.
 #[derive(Default)]
 struct ReceiveBackoff {
     errors: u32,

@@ -27,11 +27,11 @@ const ENOTSOCK: i32 = 88;
 const EMSGSIZE: i32 = 90;
 
 /// Answers a call of the socket, which is to send or, without a batch, to receive.
-type Answer = Box<dyn FnMut(Option<&Transmit<'_>>) -> Option<i32> + Send>;
+type FaultInjector = Box<dyn FnMut(Option<&Transmit<'_>>) -> Option<i32> + Send>;
 
 /// What the system answers in the place of doing something, if it is set.
 #[derive(Clone, Default)]
-pub(crate) struct Faults(Arc<Mutex<Option<Answer>>>);
+pub(crate) struct Faults(Arc<Mutex<Option<FaultInjector>>>);
 
 impl Faults {
     pub(crate) fn check(&self, batch: Option<&Transmit<'_>>) -> io::Result<()> {

@@ -24,14 +24,14 @@ use crate::state::{Core, Handler};
 /// Handlers that run between two looks at the clock, which takes as long as a short one.
 const HANDLERS_PER_LOOK: usize = 4;
 
-type Answer = Result<Bytes, RpcFailure>;
-type AnswerFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
+type ReplyResult = Result<Bytes, RpcFailure>;
+type ReplyFuture = Pin<Box<dyn Future<Output = ReplyResult> + Send>>;
 
 /// The handlers of one turn.
 #[derive(Default)]
 pub(crate) struct Handlers {
     arrived: VecDeque<Arrived<Handler>>,
-    answers: Vec<(ReplyTo, Answer)>,
+    answers: Vec<(ReplyTo, ReplyResult)>,
     /// Handlers that take time, each a task by now.
     unfinished: Vec<(ReplyTo, AbortHandle)>,
     /// Handlers that will not run, to be dropped once the lock is free.
@@ -143,7 +143,7 @@ fn panicked() -> RpcFailure {
     RpcFailure::new(Status::INTERNAL, "HandlerPanic", "the handler panicked")
 }
 
-async fn finish_later(shared: Arc<Shared>, to: ReplyTo, budget: Duration, future: AnswerFuture) {
+async fn finish_later(shared: Arc<Shared>, to: ReplyTo, budget: Duration, future: ReplyFuture) {
     let answer = match tokio::time::timeout(budget, CatchPanic(future)).await {
         Ok(answer) => answer,
         Err(_) => Some(Err(RpcFailure::timed_out("the budget ran out"))),
@@ -160,12 +160,12 @@ async fn finish_later(shared: Arc<Shared>, to: ReplyTo, budget: Duration, future
 }
 
 /// A future whose panic, `None`, fails its call alone.
-struct CatchPanic(AnswerFuture);
+struct CatchPanic(ReplyFuture);
 
 impl Future for CatchPanic {
-    type Output = Option<Answer>;
+    type Output = Option<ReplyResult>;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<ReplyResult>> {
         catch_unwind(AssertUnwindSafe(|| self.0.as_mut().poll(cx).map(Some)))
             .unwrap_or(Poll::Ready(None))
     }
@@ -183,7 +183,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::state::Tell;
+    use crate::state::ResultSender;
 
     const NOW: Instant = Instant::ZERO;
 
@@ -194,7 +194,9 @@ mod tests {
         let request = Outgoing::new(service, &body, &options).unwrap();
         let call = |_| {
             let (tell, result) = oneshot::channel();
-            core.rpc(NOW, |rpc, cx| rpc.call(cx, own, &request, Tell(tell))).unwrap().unwrap();
+            core.rpc(NOW, |rpc, cx| rpc.call(cx, own, &request, ResultSender(tell)))
+                .unwrap()
+                .unwrap();
             result
         };
         (0..MAX_WAITING_OWN_CALLS).map(call).collect()

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use net_discovery::{BEACON_BYTES, Beacon};
-use net_types::{EntityId, PeerAddr};
+use net_types::{Backoff, EntityId, PeerAddr};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
@@ -24,15 +24,13 @@ const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 77, 66), 4
 /// Calls and listens until the node ends.
 pub(crate) async fn run(node: MeshNode) {
     let mut networks = node.shared.networks.subscribe();
-    let mut interval = LAN_CALL_INTERVAL;
+    let mut backoff = Backoff::new((LAN_CALL_INTERVAL, LAN_CALL_MAX_INTERVAL));
     while !node.is_ending() {
         let addrs = networks.borrow_and_update().clone();
         tokio::select! {
-            () = call_and_listen(&node, &addrs, interval) => {
-                interval = (interval * 2).min(LAN_CALL_MAX_INTERVAL);
-            }
+            () = call_and_listen(&node, &addrs, backoff.pause()) => {}
             _ = networks.changed() => {
-                interval = LAN_CALL_INTERVAL;
+                backoff.reset();
                 node.with_lan(|lan| lan.dialled.clear());
             }
         }

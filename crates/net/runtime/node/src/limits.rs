@@ -38,7 +38,7 @@ pub const KEEP_SESSION_RETRY: Duration = Duration::from_secs(1);
 /// The same after many failures: a peer that comes back is met within a minute.
 pub const KEEP_SESSION_RETRY_MAX: Duration = Duration::from_secs(60);
 /// Time between two looks at the addresses of the machine, of about 50 us each.
-pub const NETWORKS_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+pub const NETWORKS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two multicast calls of a node on its local network, at first and after the machine's addresses
 /// changed; each doubles it.
 pub const LAN_CALL_INTERVAL: Duration = Duration::from_secs(2);

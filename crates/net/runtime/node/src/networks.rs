@@ -1,13 +1,13 @@
 //! The networks that this machine is in, as they come and go.
 //!
-//! Invariants: a change is noticed within [`NETWORKS_LOOK_INTERVAL`]; every peer then hears from the node, so
+//! Invariants: a change is noticed within [`NETWORKS_POLL_INTERVAL`]; every peer then hears from the node, so
 //! that it learns the new address before it needs it, and what waits ever longer for a network begins with its
 //! shortest wait.
 
 use std::net::IpAddr;
 
 use crate::MeshNode;
-use crate::limits::NETWORKS_LOOK_INTERVAL;
+use crate::limits::NETWORKS_POLL_INTERVAL;
 
 /// Addresses of this machine by which others may reach it, in order; none without a network.
 pub(crate) fn addrs() -> Vec<IpAddr> {
@@ -37,6 +37,6 @@ pub(crate) async fn watch(node: MeshNode) {
             tracing::info!(target: "net::node", addrs = ?networks.borrow(), "the networks changed");
             node.ask_peers();
         }
-        tokio::time::sleep(NETWORKS_LOOK_INTERVAL).await;
+        tokio::time::sleep(NETWORKS_POLL_INTERVAL).await;
     }
 }

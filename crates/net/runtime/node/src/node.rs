@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use net_crypto::{MeshSecrets, RngCore, SIGNATURE_BYTES, Seeded};
 use net_discovery::Discovery;
@@ -13,7 +13,7 @@ use net_mesh_core::{
     ConfigError, Cx, DialError, Endpoint, EndpointConfig, Entry, Protocol, Undelivered,
 };
 use net_rpc::Shape;
-use net_types::{EntityId, Instant, NodeId, PeerAddr, lock};
+use net_types::{Backoff, EntityId, Instant, NodeId, PeerAddr, lock};
 use rand_core::OsRng;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -53,9 +53,7 @@ impl MeshNode {
         OsRng.try_fill_bytes(&mut seed).map_err(|e| BindError::Random(e.to_string()))?;
         let mut rng = Seeded::from_seed(seed);
         let entity = config.endpoint.identity.entity_id();
-        // A clock before 1970 is as good as any other.
-        let created_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let created_at_us = created_at.as_micros() as u64;
+        let created_at_us = net_clock::since_epoch().as_micros() as u64;
         let settings = EndpointConfig { created_at_us, ..config.endpoint };
         let endpoint = Endpoint::new(Instant::ZERO, settings, rng.seed_32())?;
         let discovery = config.discovers.then(|| Discovery::new(config.public_addrs));
@@ -251,22 +249,22 @@ impl MeshNode {
     /// Has a session with a peer that [`MeshNode::add_peer`] or [`MeshNode::add_peer_at`] knows, and another
     /// one whenever it ends, until the node shuts down.
     pub async fn keep_session(&self, peer: NodeId) {
-        let mut pause = KEEP_SESSION_RETRY;
+        let mut backoff = Backoff::new((KEEP_SESSION_RETRY, KEEP_SESSION_RETRY_MAX));
         let mut networks = self.shared.networks.subscribe();
         loop {
             // Of many that lose one peer, not all return at once, neither at first nor later.
             let share = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
             match self.ensure_session(peer).await {
-                Ok(()) => pause = KEEP_SESSION_RETRY,
+                Ok(()) => backoff.reset(),
                 Err(ConnectError::Closed) => return,
                 Err(error) => {
-                    tracing::info!(target: "net::node", %peer, %error, ?pause, "no session yet");
-                    pause = (pause * 2).min(KEEP_SESSION_RETRY_MAX);
+                    tracing::info!(target: "net::node", %peer, %error, "no session yet");
                 }
             }
+            let pause = backoff.pause();
             tokio::select! {
                 () = tokio::time::sleep(KEEP_SESSION_RETRY / 2 + pause.mul_f64(share)) => {}
-                _ = networks.changed() => pause = KEEP_SESSION_RETRY,
+                _ = networks.changed() => backoff.reset(),
             }
         }
     }

@@ -10,7 +10,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use net_crypto::RngCore;
@@ -83,7 +83,7 @@ async fn reaches(config: EndpointConfig, entity: EntityId, addr: SocketAddr) -> 
     let socket = UdpSocket::bind((any, 0)).await.ok()?;
     let origin = tokio::time::Instant::now();
     let now = || Instant::ZERO + origin.elapsed();
-    let created_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let created_at = net_clock::since_epoch();
     let config = EndpointConfig { created_at_us: created_at.as_micros() as u64, ..config };
     let mut seed = [0; 32];
     OsRng.try_fill_bytes(&mut seed).ok()?;

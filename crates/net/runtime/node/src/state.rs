@@ -26,7 +26,7 @@ use crate::partitions::Partitions;
 use crate::stream_table::StreamTable;
 use crate::wall_clock;
 
-/// What answers the calls of a service, and for whom. It goes with each call, so that one that waits is judged
+/// What answers the calls of a service, and for whom. It goes with each call, so that a waiting call is judged
 /// as when it came, also once the service has stopped.
 #[derive(Clone)]
 pub(crate) struct Handler {
@@ -42,12 +42,12 @@ impl Handler {
     }
 }
 
-pub(crate) type Rpc = net_rpc::Rpc<Tell, Handler>;
+pub(crate) type Rpc = net_rpc::Rpc<ResultSender, Handler>;
 
 /// Tells the future that waits for a call.
-pub(crate) struct Tell(pub(crate) oneshot::Sender<CallResult>);
+pub(crate) struct ResultSender(pub(crate) oneshot::Sender<CallResult>);
 
-impl Waiter for Tell {
+impl Waiter for ResultSender {
     fn finish(self, result: CallResult) {
         // A caller that dropped its future needs no reply.
         let _ = self.0.send(result);
@@ -61,7 +61,7 @@ const CLOCK_AGE: Duration = Duration::from_secs(1);
 /// What a node knows of its local networks.
 #[derive(Default)]
 pub(crate) struct Lan {
-    /// Its own addresses on those that take its calls.
+    /// This node's addresses on local networks that carry discovery.
     pub(crate) addrs: Vec<Ipv4Addr>,
     /// When another node was heard last.
     pub(crate) heard_at: Option<Instant>,

@@ -40,7 +40,7 @@ impl StopSignals {
     }
 
     /// Waits for the first signal.
-    pub async fn come(&mut self) {
+    pub async fn recv(&mut self) {
         // The sender lives as long as the process.
         let _ = self.0.wait_for(|has_come| *has_come).await;
     }

@@ -14,8 +14,8 @@ use rand_core::{OsRng, RngCore};
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use crate::keeper::Mapping;
 use crate::limits::{MAX_SEARCHED_MAPPINGS, PORTMAP_LEASE};
+use crate::mapper::Mapping;
 use crate::record::{Protocol, Record};
 
 /// Name of the mapping in the lists of gateways.

@@ -1,15 +1,15 @@
 //! Has the gateway of a node's network pass on a port, so that others reach the node from outside.
 //!
 //! [`PortMap::keep`] asks for a mapping, renews it, and has another node prove every ten minutes that it works.
-//! Only then does the node tell the mesh of it. [`Keeper`] decides all of this; the rest of the crate waits and
-//! sends.
+//! Only then does the node tell the mesh of it. [`PortMapper`] decides all of this; the rest of the crate waits
+//! and sends.
 //!
 //! Invariants: the node never waits for a gateway; without one, or with one that refuses, it works as before. A
 //! mapping that a killed process left is removed by the next process with the same file.
 
 mod gateway;
-mod keeper;
 pub mod limits;
+mod mapper;
 mod record;
 
 use std::num::NonZeroU16;
@@ -24,10 +24,10 @@ use prometheus::core::Collector;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::limits::{PORTMAP_LOOK_INTERVAL, PORTMAP_REMOVE_TIME};
+use crate::limits::{PORTMAP_POLL_INTERVAL, PORTMAP_REMOVE_TIME};
 
 pub use gateway::{GatewayError, Gateways, Lease, Network};
-pub use keeper::{Faults, Keeper, Mapping, Proof, Step};
+pub use mapper::{Faults, Mapping, PortMapper, Proof, Step};
 use record::{Record, RecordFile};
 
 /// Time for a gateway's first answer (RFC 6886, 3.1).
@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_millis(250);
 
 /// A node's port on its gateway, from [`PortMap::keep`] until [`PortMap::end`].
 pub struct PortMap {
-    keeper: Arc<Mutex<Keeper>>,
+    mapper: Arc<Mutex<PortMapper>>,
     /// Ends the task when it is dropped.
     stop: watch::Sender<()>,
     task: JoinHandle<()>,
@@ -61,18 +61,18 @@ impl PortMap {
         file: PathBuf,
         find: impl Fn() -> Option<Network> + Send + Sync + 'static,
     ) -> Self {
-        let keeper = Arc::new(Mutex::new(Keeper::new(node.local_addr().port())));
+        let mapper = Arc::new(Mutex::new(PortMapper::new(node.local_addr().port())));
         let (stop, stopped) = watch::channel(());
         let work = Work {
             node: node.clone(),
-            keeper: keeper.clone(),
+            mapper: mapper.clone(),
             origin: tokio::time::Instant::now(),
             network: None,
             lease: None,
             file: RecordFile(file),
         };
         let task = tokio::spawn(work.run(find, stopped));
-        Self { keeper, stop, task }
+        Self { mapper, stop, task }
     }
 
     /// Removes the mapping. Call it before the node shuts down.
@@ -84,11 +84,11 @@ impl PortMap {
 
     /// The counters, for Prometheus.
     pub fn collector(&self) -> Box<dyn Collector> {
-        let keeper = self.keeper.clone();
+        let mapper = self.mapper.clone();
         collector("portmap", move |out| {
             let (faults, is_told) = {
-                let keeper = lock(&keeper);
-                (keeper.faults(), keeper.told().is_some())
+                let mapper = lock(&mapper);
+                (mapper.faults(), mapper.advertised_addr().is_some())
             };
             let help = "Mappings of the gateway that led to another port, and were replaced.";
             out.counter("net_portmap_mismatch_total", help, faults.mismatched);
@@ -110,7 +110,7 @@ async fn ended(stopped: &watch::Receiver<()>) {
 
 struct Work {
     node: MeshNode,
-    keeper: Arc<Mutex<Keeper>>,
+    mapper: Arc<Mutex<PortMapper>>,
     origin: tokio::time::Instant,
     network: Option<Network>,
     /// The present mapping and how it is changed.
@@ -145,19 +145,19 @@ impl Work {
             if found != self.network {
                 (self.network, self.lease) = (found, None);
                 self.remove_old().await;
-                lock(&self.keeper).moved(self.now());
+                lock(&self.mapper).moved(self.now());
             }
             let now = self.now();
-            let step = lock(&self.keeper).step(now);
+            let step = lock(&self.mapper).step(now);
             let wait = async |time| {
                 // It ends early if it is stopped.
                 let _ = tokio::time::timeout(time, ended(stopped)).await;
             };
             match (step, self.network) {
                 (Step::Wait(until), Some(_)) => {
-                    wait(until.since(now).min(PORTMAP_LOOK_INTERVAL)).await;
+                    wait(until.since(now).min(PORTMAP_POLL_INTERVAL)).await;
                 }
-                (_, None) => wait(PORTMAP_LOOK_INTERVAL).await,
+                (_, None) => wait(PORTMAP_POLL_INTERVAL).await,
                 (Step::Map { outside_port }, Some(network)) => {
                     self.map(network, outside_port).await;
                 }
@@ -172,7 +172,7 @@ impl Work {
                         Some(false) => Proof::Missed,
                         None => Proof::NoOne,
                     };
-                    if lock(&self.keeper).proved(self.now(), proof) {
+                    if lock(&self.mapper).proved(self.now(), proof) {
                         tracing::warn!(
                             target: "net::portmap", %outside,
                             "the gateway maps the port, but no other node reaches this one there"
@@ -180,7 +180,7 @@ impl Work {
                     }
                 }
             }
-            self.node.set_mapped_addr(lock(&self.keeper).told());
+            self.node.set_mapped_addr(lock(&self.mapper).advertised_addr());
         }
     }
 
@@ -190,7 +190,7 @@ impl Work {
         let known = self.lease.as_ref().map(|(_, lease, _)| lease.clone());
         let answer = gateways.map(known, outside_port).await;
         let mapping = answer.as_ref().ok().map(|(_, mapping)| *mapping);
-        let has_given_up = lock(&self.keeper).mapped(self.now(), mapping);
+        let has_given_up = lock(&self.mapper).mapped(self.now(), mapping);
         match answer {
             Ok((lease, mapping)) => {
                 let Mapping { outside, port, .. } = mapping;
@@ -215,7 +215,7 @@ impl Work {
             gateways.remove(lease, mapping).await;
             self.file.remove().await;
         }
-        lock(&self.keeper).removed();
+        lock(&self.mapper).removed();
     }
 
     /// Removes the mapping that the gateway of this network has from before: from a process that was killed, or

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::fs;
 
 use crate::gateway::{Lease, Network};
-use crate::keeper::Mapping;
+use crate::mapper::Mapping;
 
 /// A mapping, and what is needed to remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

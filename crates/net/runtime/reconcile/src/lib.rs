@@ -24,9 +24,9 @@ pub use conditions::{Conditions, Freeze, Service};
 
 /// Compares the desired state of one system with the actual one.
 pub trait Task: Send + 'static {
-    /// Looks once and starts a few actions at most. Returns the time until the next look, which comes sooner if
-    /// the conditions change.
-    fn look(&mut self) -> impl Future<Output = Duration> + Send;
+    /// Runs one pass, which starts a few actions at most. Returns the time until the next pass, which comes
+    /// sooner if the conditions change.
+    fn reconcile(&mut self) -> impl Future<Output = Duration> + Send;
 }
 
 /// Runs and records the actions that a node takes by itself. Cheap to clone.
@@ -66,12 +66,12 @@ impl Drop for Running {
 
 /// An action that was begun. Dropping it means that the action was interrupted.
 #[must_use = "say how the action ended"]
-pub struct Begun {
+pub struct ActionGuard {
     reconciler: Reconciler,
     id: u64,
 }
 
-impl Begun {
+impl ActionGuard {
     /// Notes how the action ended.
     pub fn end(mut self, result: Result<(), String>) {
         self.finish(result);
@@ -84,7 +84,7 @@ impl Begun {
     }
 }
 
-impl Drop for Begun {
+impl Drop for ActionGuard {
     fn drop(&mut self) {
         let outcome = Outcome::Failed("interrupted".to_owned());
         self.reconciler.note(|actions| actions.end(self.id, outcome));
@@ -97,7 +97,7 @@ impl Reconciler {
         let mut conditions = self.0.conditions.subscribe();
         let look = async move {
             loop {
-                let pause = task.look().await;
+                let pause = task.reconcile().await;
                 // The sender lives as long as the tasks.
                 let _ = tokio::time::timeout(pause, conditions.changed()).await;
             }
@@ -142,7 +142,7 @@ impl Reconciler {
 
     /// Begins an action, such as `move replicas` of `log clicks`, and notes its reason. Returns nothing while
     /// the mesh is frozen, and during a pause.
-    pub fn begin(&self, what: &str, subject: &str, reason: &str) -> Option<Begun> {
+    pub fn begin(&self, what: &str, subject: &str, reason: &str) -> Option<ActionGuard> {
         if *self.0.pauses.borrow() > 0 {
             return None;
         }
@@ -151,7 +151,7 @@ impl Reconciler {
         let id =
             self.note(|actions| actions.begin(net_clock::now(), (what, subject, reason), outcome));
         tracing::info!(target: "net::reconcile", what, subject, reason, is_frozen, "action");
-        (!is_frozen).then(|| Begun { reconciler: self.clone(), id })
+        (!is_frozen).then(|| ActionGuard { reconciler: self.clone(), id })
     }
 
     /// The last actions of this node, the oldest first.

@@ -23,7 +23,5 @@ pub enum Access {
 pub type Members = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 /// Says what a node may do.
 pub type Admission = Arc<dyn Fn(NodeId) -> Access + Send + Sync>;
-/// Says for which team's share of the room a node stores; `None` if no share limits the node.
-pub type Teams = Arc<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 /// Says whether a name belongs to a system of the members, which gives and releases it.
 pub type Reserved = Arc<dyn Fn(&str) -> bool + Send + Sync>;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use fastcdc::v2020::{Error as CutError, StreamCDC};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use net_node::{MeshNode, NodeId};
+use net_node::{MeshNode, NodeId, RpcError, Status};
 use net_types::Progress;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::limits::{MAX_ASKED_PIECES, MAX_BLOB_NAME_BYTES, MAX_PIECE_BYTES};
 use crate::protocol::{
-    Answer, BLOBS, Collect, Everywhere, Get, HOLD, Keep, Listed, Put, Release, STORAGE, Step,
+    BLOBS, BlobResult, Collect, Get, HOLD, Keep, Listed, NodeResults, Put, Release, STORAGE, Step,
 };
 use crate::store::unix_ms;
 use crate::tree::{Builder, Node, Part};
@@ -128,7 +128,7 @@ impl Blobs {
     }
 
     /// Waits for so long until a node has a piece, instead of a minute.
-    pub fn patience(self, patience: Duration) -> Self {
+    pub fn with_timeout(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
 
@@ -164,14 +164,22 @@ impl Blobs {
         &self,
         method: &str,
         request: &Q,
-    ) -> Answer<A> {
+    ) -> BlobResult<A> {
         let until = Instant::now() + self.patience;
         loop {
             let client = self.node.client(BLOBS).at(self.gate);
             let client = client.deadline(until.saturating_duration_since(Instant::now()));
-            let answer = client.call::<Q, Answer<A>>(method, request);
+            let answer = client.call::<Q, BlobResult<A>>(method, request);
             let answer = self.node.while_alive(self.gate, answer).await;
-            match answer.ok_or_else(|| self.silent()).and_then(|answer| Ok(answer?)) {
+            let answer = match answer {
+                // The node offers blobs only while it runs, but answers calls a little longer.
+                Some(Err(error @ RpcError::ServerError { status: Status::NOT_FOUND, .. })) => {
+                    Err(BlobError::Unreachable(error.explanation()))
+                }
+                Some(answer) => answer.map_err(BlobError::from),
+                None => Err(self.silent()),
+            };
+            match answer {
                 Ok(answer) => return answer,
                 Err(error) if error.is_passing() && Instant::now() + PAUSE < until => {
                     tokio::time::sleep(PAUSE).await;
@@ -182,7 +190,7 @@ impl Blobs {
     }
 
     /// Stores a piece, unless the node has it.
-    async fn store(&self, child: Part, bytes: Bytes) -> Answer<()> {
+    async fn store(&self, child: Part, bytes: Bytes) -> BlobResult<()> {
         if self.ask::<_, Vec<bool>>("have", &vec![child.hash]).await? != [true] {
             let put = Put { is_node: child.is_node, bytes, team: self.team.clone() };
             self.ask::<_, BlobHash>("put", &put).await?;
@@ -225,7 +233,7 @@ impl Blobs {
     }
 
     /// Stores the root of a tree, and returns its hash.
-    pub(crate) async fn store_node(&self, node: Node) -> Answer<BlobHash> {
+    pub(crate) async fn store_node(&self, node: Node) -> BlobResult<BlobHash> {
         let (child, bytes) = node.seal();
         self.store(child, bytes).await?;
         Ok(child.hash)
@@ -291,7 +299,7 @@ impl Blobs {
             team: self.team.clone(),
         };
         let client = self.node.client(BLOBS).at(self.gate);
-        let mut steps = client.server_stream::<_, Answer<Step>>("keep", &keep).await?;
+        let mut steps = client.server_stream::<_, BlobResult<Step>>("keep", &keep).await?;
         loop {
             let step = timeout(self.patience, steps.next()).await.ok().flatten();
             match step.ok_or_else(|| self.silent())??? {
@@ -332,9 +340,9 @@ impl Blobs {
         }
     }
 
-    async fn release_all(&self, release: Release) -> Answer<(usize, Vec<NodeId>)> {
+    async fn release_all(&self, release: Release) -> BlobResult<(usize, Vec<NodeId>)> {
         let blob = release.blob;
-        let answers: Everywhere<usize> = self.ask("release-all", &release).await?;
+        let answers: NodeResults<usize> = self.ask("release-all", &release).await?;
         let silent = answers.iter().filter(|(_, answer)| answer.is_err());
         let silent: Vec<NodeId> = silent.map(|(node, _)| NodeId(*node)).collect();
         let released = answers.iter().filter(|(_, answer)| answer.as_ref().is_ok_and(|n| *n > 0));
@@ -379,18 +387,18 @@ impl Blobs {
         is_dry: bool,
     ) -> Result<BTreeMap<NodeId, Result<Collected, BlobError>>, BlobError> {
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        let answers: Everywhere<_> = self.ask("collect-all", &Collect { age_ms, is_dry }).await?;
+        let answers: NodeResults<_> = self.ask("collect-all", &Collect { age_ms, is_dry }).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
     /// What each node stores.
     pub async fn usage(&self) -> Result<BTreeMap<NodeId, Result<Usage, BlobError>>, BlobError> {
-        let answers: Everywhere<_> = self.ask("usage-all", &()).await?;
+        let answers: NodeResults<_> = self.ask("usage-all", &()).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
     /// A piece of a blob, whose hash is right.
-    pub(crate) async fn piece(&self, blob: BlobHash, piece: BlobHash) -> Answer<(Bytes, bool)> {
+    pub(crate) async fn piece(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<(Bytes, bool)> {
         let get = Get { blob, piece, is_routed: true };
         let bytes: Option<Bytes> = self.ask("get", &get).await?;
         let bytes = bytes.ok_or(BlobError::NotFound(blob))?;
@@ -399,7 +407,7 @@ impl Blobs {
     }
 }
 
-fn check(name: &str) -> Answer<()> {
+fn check(name: &str) -> BlobResult<()> {
     match name.len() {
         1..=MAX_BLOB_NAME_BYTES => Ok(()),
         _ => Err(BlobError::Invalid(format!("names have 1 to {MAX_BLOB_NAME_BYTES} bytes"))),

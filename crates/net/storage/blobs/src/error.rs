@@ -1,11 +1,12 @@
 //! Why something with a blob failed. Nodes send these errors to each other.
 
+use net_disk::limits::NEW_SHARE_FACTOR;
 use net_node::{RpcError, Status};
+use net_types::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::BlobHash;
-use crate::limits::BLOB_UPLOAD_SHARE_FACTOR;
 
 /// Why something with a blob failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -55,10 +56,10 @@ pub enum BlobError {
     DiskFull(String),
     /// A team has used its share of a node's room.
     #[error(
-        "the team {team} has used its share of the room for blobs on node {node}: it has {} MiB, {} MiB are free \
-         for teams, and a team may have {BLOB_UPLOAD_SHARE_FACTOR} times what stays free. Delete large values, \
-         jobs or objects; these and failed uploads count for up to two more hours. Or ask an administrator to \
-         run \"blob unpin\" and \"blob gc\", or for a larger disk",
+        "the team {team} has used its share of the disk of node {node}: its blobs and logs have {} MiB, {} MiB are \
+         free for teams, and a team may have {NEW_SHARE_FACTOR} times what stays free. Trim logs, or delete large \
+         values, jobs or objects; these and failed uploads count for up to two more hours. Or ask an administrator \
+         to run \"blob unpin\" and \"blob gc\", or for a larger disk",
         used_bytes >> 20,
         free_bytes >> 20
     )]
@@ -96,8 +97,8 @@ impl From<RpcError> for BlobError {
             RpcError::Timeout
             | RpcError::NoRoute(_)
             | RpcError::Transport
-            | RpcError::Backpressure => Self::Unreachable(error.to_string()),
-            error => Self::Storage(error.to_string()),
+            | RpcError::Backpressure => Self::Unreachable(error.explanation()),
+            error => Self::Storage(error.explanation()),
         }
     }
 }
@@ -105,5 +106,31 @@ impl From<RpcError> for BlobError {
 impl From<std::io::Error> for BlobError {
     fn from(error: std::io::Error) -> Self {
         Self::Storage(error.to_string())
+    }
+}
+
+impl From<BlobError> for Failure {
+    fn from(error: BlobError) -> Self {
+        let exit = match error {
+            BlobError::NotFound(_) => Exit::NotFound,
+            BlobError::Exists(_) => Exit::Exists,
+            BlobError::Denied(_) => Exit::Denied,
+            BlobError::Invalid(_) | BlobError::IsFolder(_) | BlobError::IsFile(_) => Exit::Usage,
+            BlobError::Unreachable(_) => Exit::NotConnected,
+            BlobError::Incomplete(_)
+            | BlobError::Malformed(_)
+            | BlobError::InUse(_)
+            | BlobError::TooFewReplicas { .. }
+            | BlobError::DiskFull(_)
+            | BlobError::ShareFull { .. }
+            | BlobError::Storage(_) => Exit::Failed,
+        };
+        let help = match error {
+            BlobError::NotFound(_) => ". List blobs with: net-mesh blob ls",
+            BlobError::IsFolder(_) => ". Receive it with: net-mesh transfer recv-dir",
+            BlobError::IsFile(_) => ". Receive it with: net-mesh blob get",
+            _ => "",
+        };
+        Self::new(exit, format!("{error}{help}"))
     }
 }

@@ -19,7 +19,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::blobs::{Blobs, PARALLEL};
 use crate::limits::{MAX_BLOB_DEPTH, MAX_PIECE_BYTES};
-use crate::protocol::Answer;
+use crate::protocol::BlobResult;
 use crate::tree::{Node, NodeKind, Part};
 use crate::{BlobError, BlobHash};
 
@@ -73,7 +73,7 @@ impl Leaves {
         Self { blobs: blobs.clone(), blob, range, path: vec![vec![part].into_iter()], at: 0 }
     }
 
-    async fn next(&mut self) -> Answer<Option<(u64, Part)>> {
+    async fn next(&mut self) -> BlobResult<Option<(u64, Part)>> {
         while self.at < self.range.end
             && let Some(children) = self.path.last_mut()
         {
@@ -101,7 +101,7 @@ impl Leaves {
         Ok(None)
     }
 
-    fn stream(self) -> impl Stream<Item = Answer<(u64, Part)>> + Send {
+    fn stream(self) -> impl Stream<Item = BlobResult<(u64, Part)>> + Send {
         unfold(self, async |mut leaves| {
             let leaf = leaves.next().await.transpose()?;
             Some((leaf, leaves))
@@ -111,14 +111,19 @@ impl Leaves {
 
 impl Blobs {
     /// A piece of data, which must be as long as the tree says.
-    async fn leaf(&self, blob: BlobHash, leaf: Part) -> Answer<Bytes> {
+    async fn leaf(&self, blob: BlobHash, leaf: Part) -> BlobResult<Bytes> {
         let (bytes, is_node) = self.piece(blob, leaf.hash).await?;
         let is_right = !is_node && bytes.len() as u64 == leaf.bytes;
         is_right.then_some(bytes).ok_or(BlobError::Malformed(blob))
     }
 
     /// Writes the data below a part of a blob's tree.
-    pub(crate) async fn read(&self, blob: BlobHash, part: Part, sink: &mut dyn Sink) -> Answer<()> {
+    pub(crate) async fn read(
+        &self,
+        blob: BlobHash,
+        part: Part,
+        sink: &mut dyn Sink,
+    ) -> BlobResult<()> {
         let leaves = Leaves::new(self, blob, part, 0..u64::MAX).stream();
         let sink = &Mutex::new(sink);
         let get = |(at, child): (u64, Part)| async move {
@@ -161,7 +166,7 @@ impl Blobs {
     }
 
     /// The root of a file's tree.
-    async fn file(&self, blob: BlobHash) -> Answer<Part> {
+    async fn file(&self, blob: BlobHash) -> BlobResult<Part> {
         let (bytes, is_node) = self.piece(blob, blob).await?;
         let mut child = Part { hash: blob, bytes: bytes.len() as u64, is_node };
         if is_node {
@@ -217,7 +222,7 @@ pub(crate) fn cannot(what: &str, path: &Path, error: &io::Error) -> BlobError {
     BlobError::Storage(format!("cannot {what} {}: {error}", path.display()))
 }
 
-pub(crate) fn refuse_existing(path: &Path) -> Answer<()> {
+pub(crate) fn refuse_existing(path: &Path) -> BlobResult<()> {
     match path.symlink_metadata() {
         Ok(_) => Err(BlobError::Exists(path.display().to_string())),
         Err(_) => Ok(()),
@@ -225,7 +230,7 @@ pub(crate) fn refuse_existing(path: &Path) -> Answer<()> {
 }
 
 /// The hidden path of an unfinished file or folder, beside its final path.
-pub(crate) fn beside(path: &Path, ending: &str) -> Answer<PathBuf> {
+pub(crate) fn beside(path: &Path, ending: &str) -> BlobResult<PathBuf> {
     let name = path.file_name().ok_or_else(|| {
         BlobError::Invalid(format!("{} has no name for a new file", path.display()))
     })?;
@@ -233,7 +238,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> Answer<PathBuf> {
 }
 
 /// Keeps other processes from a file or folder that this one fills, as long as it is open.
-pub(crate) fn claim(file: &File, path: &Path) -> Answer<()> {
+pub(crate) fn claim(file: &File, path: &Path) -> BlobResult<()> {
     match file.try_lock() {
         Ok(()) => Ok(()),
         Err(TryLockError::WouldBlock) => {
@@ -244,7 +249,7 @@ pub(crate) fn claim(file: &File, path: &Path) -> Answer<()> {
 }
 
 /// Gives a whole file or folder its name, durably, unless something has that name by now.
-pub(crate) fn settle(partial: &Path, path: &Path) -> Answer<()> {
+pub(crate) fn settle(partial: &Path, path: &Path) -> BlobResult<()> {
     match renameat_with(CWD, partial, CWD, path, RenameFlags::NOREPLACE) {
         Ok(()) => {}
         Err(rustix::io::Errno::EXIST) => return Err(BlobError::Exists(path.display().to_string())),

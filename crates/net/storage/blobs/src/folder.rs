@@ -20,7 +20,7 @@ use crate::clear::{keep_listed, remove};
 use crate::files::{Sink, beside, cannot, claim, refuse_existing, settle};
 use crate::limits::{MAX_FOLDER_DEPTH, MAX_FOLDER_ENTRIES, MAX_FOLDER_LIST_BYTES};
 use crate::list::{Entry, EntryKind, List};
-use crate::protocol::Answer;
+use crate::protocol::BlobResult;
 use crate::tree::{Node, NodeKind, Part};
 use crate::{BlobError, BlobHash};
 
@@ -38,7 +38,7 @@ pub struct SentFolder {
 }
 
 /// Lists what is in a folder, sorted by name.
-fn scan(root: &Path) -> Answer<List> {
+fn scan(root: &Path) -> BlobResult<List> {
     let (mut entries, mut rest) = (Vec::new(), vec![String::new()]);
     while let Some(path) = rest.pop() {
         let place = root.join(&path);
@@ -61,7 +61,7 @@ fn scan(root: &Path) -> Answer<List> {
             }
             let names =
                 fs::read_dir(&place).map_err(fail)?.map(|entry| text(entry?.file_name().into()));
-            let mut names: Vec<String> = names.collect::<Answer<_>>()?;
+            let mut names: Vec<String> = names.collect::<BlobResult<_>>()?;
             names.sort_unstable_by(|one, other| other.cmp(one));
             let slash = if path.is_empty() { "" } else { "/" };
             rest.extend(names.into_iter().map(|name| format!("{path}{slash}{name}")));
@@ -83,7 +83,7 @@ fn scan(root: &Path) -> Answer<List> {
     Ok(List { entries })
 }
 
-fn text(name: PathBuf) -> Answer<String> {
+fn text(name: PathBuf) -> BlobResult<String> {
     name.into_os_string().into_string().map_err(|name| {
         BlobError::Invalid(format!("the name {} is not UTF-8", name.to_string_lossy()))
     })
@@ -269,7 +269,7 @@ impl Blobs {
     }
 
     /// The list of a folder, and the root of its contents.
-    async fn folder(&self, blob: BlobHash) -> Answer<(List, Part)> {
+    async fn folder(&self, blob: BlobHash) -> BlobResult<(List, Part)> {
         let malformed = || BlobError::Malformed(blob);
         let (bytes, is_node) = self.piece(blob, blob).await?;
         let node = is_node.then(|| Node::decode(bytes)).transpose().map_err(|_| malformed())?;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::limits::MAX_BLOB_REPLICAS;
 use crate::peers::Peers;
-use crate::protocol::{Answer, Everywhere, Get, Keep, Listed, PAGE, Release};
+use crate::protocol::{BlobResult, Get, Keep, Listed, NodeResults, PAGE, Release};
 use crate::record::{Name, Record};
 use crate::shares::Charge;
 use crate::store::unix_ms;
@@ -31,7 +31,7 @@ pub(crate) async fn keep(
     request: Keep,
     may_lower: bool,
     copied: &AtomicU64,
-) -> Answer<Vec<u64>> {
+) -> BlobResult<Vec<u64>> {
     loop {
         let begun = Instant::now();
         let held = keep_once(peers, request.clone(), may_lower, copied).await?;
@@ -46,7 +46,7 @@ async fn keep_once(
     request: Keep,
     may_lower: bool,
     copied: &AtomicU64,
-) -> Answer<Vec<u64>> {
+) -> BlobResult<Vec<u64>> {
     let Keep { blob, name, replicas, is_for_system, team } = request;
     if replicas > MAX_BLOB_REPLICAS {
         return Err(BlobError::Invalid(format!("a blob has 1 to {MAX_BLOB_REPLICAS} replicas")));
@@ -101,7 +101,7 @@ async fn keep_once(
 
 /// The newest state of a blob's name on the nodes that answer.
 async fn newest_state(peers: &Peers, blob: BlobHash, name: &str) -> Option<Name> {
-    let known: Everywhere<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
+    let known: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
     let known = known.into_iter().flat_map(|(_, records)| records).flatten().flatten();
     known.filter_map(|mut record| record.names.remove(name)).max_by_key(|name| name.changed_ms)
 }
@@ -113,7 +113,7 @@ fn reserved(name: &str) -> BlobError {
 }
 
 /// Refuses a reserved name from a client that does not store its blob for that system.
-pub(crate) fn check_keep(peers: &Peers, caller: NodeId, keep: &Keep) -> Answer<()> {
+pub(crate) fn check_keep(peers: &Peers, caller: NodeId, keep: &Keep) -> BlobResult<()> {
     let is_allowed = keep.is_for_system || peers.admit(caller, Access::Member).is_ok();
     if is_allowed || !(peers.is_reserved)(&keep.name) { Ok(()) } else { Err(reserved(&keep.name)) }
 }
@@ -123,7 +123,7 @@ pub(crate) async fn release(
     peers: &Peers,
     caller: NodeId,
     release: Release,
-) -> Answer<Everywhere<usize>> {
+) -> BlobResult<NodeResults<usize>> {
     if peers.admit(caller, Access::Member).is_err() {
         if let Some(name) = release.name.as_ref().filter(|name| (peers.is_reserved)(name)) {
             return Err(reserved(name));
@@ -139,9 +139,9 @@ pub(crate) async fn release(
 }
 
 /// Blobs that any node keeps, by hash.
-pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> Answer<Listed> {
+pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<Listed> {
     peers.settle().await;
-    let pages: Everywhere<Vec<Record>> = peers.ask_all("records", &after).await;
+    let pages: NodeResults<Vec<Record>> = peers.ask_all("records", &after).await;
     let (mut next, mut silent) = (None::<BlobHash>, Vec::new());
     let mut records = Vec::new();
     for (node, page) in pages {
@@ -162,7 +162,7 @@ pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> Answer<Liste
 /// A blob if any node that answers keeps it.
 pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> Option<BlobInfo> {
     peers.settle().await;
-    let known: Everywhere<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
+    let known: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
     let known = known.into_iter().flat_map(|(node, records)| {
         records.into_iter().flatten().flatten().map(move |record| (node, record))
     });

@@ -23,7 +23,6 @@
 mod access;
 mod blobs;
 mod clear;
-mod database_room;
 mod error;
 mod files;
 mod folder;
@@ -47,12 +46,12 @@ mod tests;
 mod tree;
 mod uploads;
 
-pub use access::{Access, Admission, Members, Reserved, Teams};
+pub use access::{Access, Admission, Members, Reserved};
 pub use blobs::{Blobs, KeepOptions, Stored};
-pub use database_room::DatabaseRoom;
 pub use error::BlobError;
 pub use folder::SentFolder;
 pub use hash::{BadHash, BlobHash};
+pub use net_disk::Teams;
 pub use net_types::Progress;
 pub use protocol::{BlobInfo, Collected, Usage};
 pub use room::Pressure;

@@ -26,18 +26,6 @@ pub const MAX_FOLDER_LIST_BYTES: u64 = 256 << 20;
 pub const MAX_FOLDER_PATH_BYTES: usize = 4_096;
 /// Folders in folders.
 pub const MAX_FOLDER_DEPTH: usize = 128;
-/// A database beside the blobs may store one of so many parts of the room that both share.
-pub const DATABASE_ROOM_PARTS: u64 = 5;
-/// Bytes of a disk that blobs leave for the log and the history of such a database.
-pub const DATABASE_LOG_BYTES: u64 = 256 << 20;
-/// These are at most one of so many parts of a small disk.
-pub const DATABASE_LOG_PARTS: u64 = 10;
-/// A team may upload until it has so many times what stays free for teams on a node: alone, four fifths.
-pub const BLOB_UPLOAD_SHARE_FACTOR: u64 = 4;
-/// The same for copies of its blobs, so that a team with a full share still gets lost copies replaced.
-pub const BLOB_COPY_SHARE_FACTOR: u64 = 9;
-/// Teams leave one of so many parts of the room for blobs to administrators and to the cluster.
-pub const BLOB_RESERVE_PARTS: u64 = 10;
 /// Parts of the share of a team that stores for others; each is a file. Two names may fall into one part.
 pub const MAX_BLOB_SHARE_PARTS: u16 = 4_096;
 /// Bytes of the name of a team, which the record of each of its blobs has.

@@ -13,7 +13,7 @@ use crate::limits::{MAX_FOLDER_DEPTH, MAX_FOLDER_ENTRIES, MAX_FOLDER_PATH_BYTES}
 const MAX_LINKS: usize = 40;
 
 numbers! {
-    /// What an entry is.
+    /// The kind of an entry.
     pub enum EntryKind {
         /// A folder.
         Folder = 1 as "folder",

@@ -9,7 +9,7 @@ use std::time::Duration;
 use net_node::NodeId;
 
 use crate::peers::Peers;
-use crate::protocol::{Answer, Hold, Usage};
+use crate::protocol::{BlobResult, StoreCopy, Usage};
 use crate::record::Record;
 use crate::store::{Store, unix_ms};
 use crate::{BlobHash, Pressure};
@@ -22,10 +22,10 @@ const ENOUGH: u64 = 70;
 /// Moves blobs until the room that they need is below [`ENOUGH`], those first that were named longest ago. One
 /// that was named within `age` stays: its pieces would not be removed yet. Only nodes that overflow themselves
 /// get blobs. Returns whether any moved.
-pub(crate) async fn relieve(peers: &Peers, age: Duration) -> Answer<bool> {
+pub(crate) async fn relieve(peers: &Peers, age: Duration) -> BlobResult<bool> {
     let usages = peers.ask_others::<_, Usage>("usage", &()).await;
     let conditions = peers.reconciler.conditions();
-    let willing = |(node, usage): (u64, Answer<Usage>)| {
+    let willing = |(node, usage): (u64, BlobResult<Usage>)| {
         let usage =
             usage.ok().filter(|usage| usage.overflows && usage.pressure == Pressure::Low)?;
         conditions.takes_work(NodeId(node)).then_some((usage.free_bytes, NodeId(node)))
@@ -53,7 +53,7 @@ async fn move_all(
     blobs: Vec<Record>,
     targets: &mut [(u64, NodeId)],
     needed: u64,
-) -> Answer<u64> {
+) -> BlobResult<u64> {
     let mut moved = 0;
     for record in blobs {
         if moved >= needed {
@@ -69,10 +69,15 @@ async fn move_all(
 }
 
 /// Has the first node that lacks a blob store it, and gives up the own copy. Returns which one it was.
-async fn push(peers: &Peers, record: &Record, targets: &[(u64, NodeId)]) -> Answer<Option<usize>> {
+async fn push(
+    peers: &Peers,
+    record: &Record,
+    targets: &[(u64, NodeId)],
+) -> BlobResult<Option<usize>> {
     let blob: BlobHash = record.hash;
     for (at, (free, target)) in targets.iter().enumerate() {
-        let hold = Hold { record: record.clone(), from: vec![peers.own().0], is_urgent: false };
+        let hold =
+            StoreCopy { record: record.clone(), from: vec![peers.own().0], is_urgent: false };
         if *free <= record.bytes {
             continue;
         }

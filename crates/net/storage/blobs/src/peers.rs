@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-use crate::protocol::{Answer, BLOBS, Everywhere, Get, HOLD, Hold, STORAGE, Step};
+use crate::protocol::{BLOBS, BlobResult, Get, HOLD, NodeResults, STORAGE, Step, StoreCopy};
 use crate::record::Record;
 use crate::shares::{Charge, on_behalf};
 use crate::store::{Kept, Store};
@@ -103,7 +103,7 @@ impl Peers {
     }
 
     /// Refuses nodes that may not do something.
-    pub(crate) fn admit(&self, node: NodeId, needed: Access) -> Answer<()> {
+    pub(crate) fn admit(&self, node: NodeId, needed: Access) -> BlobResult<()> {
         match node == self.own() || (self.admission)(node) >= needed {
             true => Ok(()),
             false => Err(BlobError::Denied(self.own().to_string())),
@@ -156,9 +156,9 @@ impl Peers {
         method: &str,
         request: &Q,
         time: Duration,
-    ) -> Answer<A> {
+    ) -> BlobResult<A> {
         let (begun, client) = (Instant::now(), self.node.client(BLOBS).at(peer).deadline(time));
-        let answer = self.node.while_alive(peer, client.call::<Q, Answer<A>>(method, request));
+        let answer = self.node.while_alive(peer, client.call::<Q, BlobResult<A>>(method, request));
         let silent = || BlobError::Unreachable(format!("node {peer} does not answer"));
         let answer = answer.await.ok_or_else(silent).and_then(|answer| Ok(answer?));
         self.note_answer(peer, begun, answer.as_ref().err());
@@ -199,7 +199,7 @@ impl Peers {
         &self,
         method: &str,
         request: &Q,
-    ) -> Everywhere<A> {
+    ) -> NodeResults<A> {
         let mut nodes = self.nodes(&BlobHash([0; 32]));
         nodes.retain(|node| !self.is_away(*node));
         self.ask_each(nodes, method, request).await
@@ -210,7 +210,7 @@ impl Peers {
         nodes: Vec<NodeId>,
         method: &str,
         request: &Q,
-    ) -> Everywhere<A> {
+    ) -> NodeResults<A> {
         let ask = |node: NodeId| async move {
             (node.0, self.ask(node, method, request, ANSWER_TIME).await)
         };
@@ -222,7 +222,7 @@ impl Peers {
         &self,
         method: &str,
         request: &Q,
-    ) -> Everywhere<A> {
+    ) -> NodeResults<A> {
         self.ask_each(self.nodes(&BlobHash([0; 32])), method, request).await
     }
 
@@ -231,12 +231,12 @@ impl Peers {
         &self,
         method: &str,
         request: &Q,
-    ) -> Everywhere<A> {
+    ) -> NodeResults<A> {
         self.ask_each(self.others(&BlobHash([0; 32])), method, request).await
     }
 
     /// Other nodes that have a blob.
-    async fn holders(&self, blob: BlobHash) -> Answer<Vec<NodeId>> {
+    async fn holders(&self, blob: BlobHash) -> BlobResult<Vec<NodeId>> {
         if let Some((at, nodes)) = lock(&self.known).get(&blob)
             && at.elapsed() < KNOWN_TIME
             && !nodes.is_empty()
@@ -287,7 +287,7 @@ impl Peers {
     }
 
     /// Gets a piece of a blob from another node that has it. Pieces come from several nodes in turn.
-    async fn fetch(&self, blob: BlobHash, piece: BlobHash) -> Answer<Bytes> {
+    async fn fetch(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<Bytes> {
         // The second round is for nodes that came back or got the blob meanwhile.
         for _ in 0..2 {
             let mut holders = self.holders(blob).await?;
@@ -312,7 +312,7 @@ impl Peers {
     }
 
     /// A piece of a blob, wherever it is.
-    pub(crate) async fn get(&self, get: Get) -> Answer<Option<Bytes>> {
+    pub(crate) async fn get(&self, get: Get) -> BlobResult<Option<Bytes>> {
         if let Some(piece) = self.store.run(move |store| store.get(&get.piece)).await? {
             return Ok(Some(piece.bytes));
         }
@@ -321,7 +321,7 @@ impl Peers {
 
     /// Copies what is missing here of a blob, and records it. Counts the bytes that were copied. Returns
     /// whether the node did not keep the blob before.
-    pub(crate) async fn complete(&self, record: &Record, copied: &AtomicU64) -> Answer<bool> {
+    pub(crate) async fn complete(&self, record: &Record, copied: &AtomicU64) -> BlobResult<bool> {
         for _ in 0..MAX_LOOKS {
             let to_keep = record.clone();
             let missing = match self.store.run(move |store| store.keep(&to_keep)).await? {
@@ -343,7 +343,7 @@ impl Peers {
     }
 
     /// Does what another node asked for with [`Peers::hold_at`].
-    pub(crate) async fn hold(&self, hold: Hold, copied: &AtomicU64) -> Answer<Vec<u64>> {
+    pub(crate) async fn hold(&self, hold: StoreCopy, copied: &AtomicU64) -> BlobResult<Vec<u64>> {
         let from = hold.from.into_iter().map(NodeId).filter(|node| *node != self.own());
         self.note(hold.record.hash, from.collect());
         if !hold.is_urgent && self.store.run(|store| store.pressure()).await? == Pressure::Full {
@@ -357,14 +357,14 @@ impl Peers {
     pub(crate) async fn hold_at(
         &self,
         peer: NodeId,
-        hold: &Hold,
+        hold: &StoreCopy,
         copied: &AtomicU64,
-    ) -> Answer<bool> {
+    ) -> BlobResult<bool> {
         let silent = || BlobError::Unreachable(format!("node {peer} does not answer"));
         let begun = Instant::now();
         let held = async {
             let client = self.node.client(STORAGE).at(peer);
-            let mut steps = client.server_stream::<_, Answer<Step>>(HOLD, hold).await?;
+            let mut steps = client.server_stream::<_, BlobResult<Step>>(HOLD, hold).await?;
             loop {
                 let step = timeout(STEP_TIME, steps.next()).await.ok().flatten();
                 match step.ok_or_else(silent)??? {
@@ -402,9 +402,9 @@ impl Peers {
             candidates.into_iter().partition(|node| self.is_away(*node));
         // Others would have to be dialled, for each blob again.
         doubtful.retain(|node| self.node.has_session(*node));
-        let hold = |is_urgent| Hold { record: record.clone(), from: from.clone(), is_urgent };
+        let hold = |is_urgent| StoreCopy { record: record.clone(), from: from.clone(), is_urgent };
         let (usual, urgent) = (hold(false), hold(true));
-        let mut candidates: VecDeque<(NodeId, &Hold)> =
+        let mut candidates: VecDeque<(NodeId, &StoreCopy)> =
             candidates.into_iter().map(|node| (node, &usual)).collect();
         let (mut copying, mut last) = (FuturesUnordered::new(), None);
         loop {

@@ -23,8 +23,8 @@ use net_disk::{sync_file, sync_folder};
 use net_types::{lock, lock_for_disk};
 
 use crate::BlobHash;
-use crate::database_room::on_disk;
 use crate::protocol::Collected;
+use crate::room::on_disk;
 use crate::tree::Node;
 
 /// Locks for pieces, by the first byte of their hashes.

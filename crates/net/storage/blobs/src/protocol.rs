@@ -24,7 +24,7 @@ pub(crate) const BLOBS: &str = "net.blobs";
 pub(crate) const PAGE: usize = 256;
 
 /// An answer.
-pub(crate) type Answer<T> = Result<T, BlobError>;
+pub(crate) type BlobResult<T> = Result<T, BlobError>;
 
 /// Store a piece.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub(crate) struct Upload {
 
 /// Store a copy of a blob.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Hold {
+pub(crate) struct StoreCopy {
     pub(crate) record: Record,
     /// Node ids of the nodes that store the blob.
     pub(crate) from: Vec<u64>,
@@ -180,4 +180,4 @@ pub(crate) struct Listed {
 }
 
 /// What each node answers, by node id.
-pub(crate) type Everywhere<T> = Vec<(u64, Answer<T>)>;
+pub(crate) type NodeResults<T> = Vec<(u64, BlobResult<T>)>;

@@ -46,14 +46,14 @@ impl Repair {
 }
 
 impl Task for Repair {
-    async fn look(&mut self) -> Duration {
+    async fn reconcile(&mut self) -> Duration {
         let wait = self.next.saturating_duration_since(Instant::now());
         if !wait.is_zero() {
             return wait;
         }
         self.looks = self.looks.wrapping_add(1);
         let is_thorough = self.looks.is_multiple_of(COLLECTION);
-        look(&self.peers, &mut self.short, is_thorough).await;
+        scan(&self.peers, &mut self.short, is_thorough).await;
         if let Err(error) = tidy(&self.peers, self.looks).await {
             tracing::warn!(target: "net::blobs", %error, "pieces that nothing keeps are not removed");
         }
@@ -92,7 +92,7 @@ struct Holders {
 
 /// Looks at all blobs of this node, and at all their pieces if it `is_thorough`. `short` has the number of
 /// looks in which copies of a blob were missing. Ends early if the mesh is frozen and something is to be done.
-async fn look(peers: &Peers, short: &mut BTreeMap<BlobHash, u32>, is_thorough: bool) {
+async fn scan(peers: &Peers, short: &mut BTreeMap<BlobHash, u32>, is_thorough: bool) {
     let mut after = None;
     loop {
         let page = peers.store.records(after);
@@ -123,16 +123,16 @@ async fn look(peers: &Peers, short: &mut BTreeMap<BlobHash, u32>, is_thorough: b
         for (blob, present) in blobs.into_iter().zip(holders) {
             if is_thorough {
                 match restore(peers, blob).await {
-                    Ok(Look::Frozen) => return,
-                    Ok(Look::Done) => {}
+                    Ok(RepairOutcome::Frozen) => return,
+                    Ok(RepairOutcome::Done) => {}
                     Err(error) => {
                         tracing::warn!(target: "net::blobs", %blob, %error, "a blob is damaged on this node");
                     }
                 }
             }
             match tend(peers, blob, Holders { present, resting: resting.len() }, short).await {
-                Ok(Look::Frozen) => return,
-                Ok(Look::Done) => {}
+                Ok(RepairOutcome::Frozen) => return,
+                Ok(RepairOutcome::Done) => {}
                 Err(error) => {
                     tracing::warn!(target: "net::blobs", %blob, %error, "a blob has too few copies");
                 }
@@ -142,7 +142,7 @@ async fn look(peers: &Peers, short: &mut BTreeMap<BlobHash, u32>, is_thorough: b
 }
 
 /// What came of a look at a blob.
-enum Look {
+enum RepairOutcome {
     /// What was due was done.
     Done,
     /// Something is due, and the mesh is frozen.
@@ -156,22 +156,22 @@ async fn act(
     blob: BlobHash,
     reason: &str,
     work: impl Future<Output = Result<(), BlobError>>,
-) -> Result<Look, BlobError> {
+) -> Result<RepairOutcome, BlobError> {
     let Some(begun) = peers.reconciler.begin(what, &format!("blob {blob}"), reason) else {
-        return Ok(Look::Frozen);
+        return Ok(RepairOutcome::Frozen);
     };
     let done = work.await;
     begun.end(done.as_ref().copied().map_err(ToString::to_string));
-    done.map(|()| Look::Done)
+    done.map(|()| RepairOutcome::Done)
 }
 
 /// Copies pieces again that this node has lost.
-async fn restore(peers: &Peers, blob: BlobHash) -> Result<Look, BlobError> {
+async fn restore(peers: &Peers, blob: BlobHash) -> Result<RepairOutcome, BlobError> {
     let Some(record) = peers.store.record(&blob).filter(|record| record.wanted() > 0) else {
-        return Ok(Look::Done);
+        return Ok(RepairOutcome::Done);
     };
     if peers.store.run(move |store| store.is_whole(blob)).await? {
-        return Ok(Look::Done);
+        return Ok(RepairOutcome::Done);
     }
     // The lost pieces still count for their team.
     let record = Record { team: None, ..record };
@@ -185,10 +185,10 @@ async fn tend(
     blob: BlobHash,
     holders: Holders,
     short: &mut BTreeMap<BlobHash, u32>,
-) -> Result<Look, BlobError> {
+) -> Result<RepairOutcome, BlobError> {
     let Some(record) = peers.store.record(&blob).filter(|record| record.wanted() > 0) else {
         short.remove(&blob);
-        return Ok(Look::Done);
+        return Ok(RepairOutcome::Done);
     };
     let Holders { present, resting } = holders;
     let mut ranks = present.clone();
@@ -199,13 +199,13 @@ async fn tend(
     let needed = record.wanted().min(able.count() + resting);
     if present.len() + resting >= needed || ranks.first() != Some(&peers.own()) {
         short.remove(&blob);
-        return Ok(Look::Done);
+        return Ok(RepairOutcome::Done);
     }
     let looks = short.entry(blob).or_default();
     *looks += 1;
     // A single copy is lost with its disk.
     if *looks < PATIENCE && present.len() > 1 {
-        return Ok(Look::Done);
+        return Ok(RepairOutcome::Done);
     }
     let reason = format!("it has {} of {needed} copies", present.len());
     let work = async {
@@ -213,7 +213,7 @@ async fn tend(
         fault.map_or(Ok(()), Err)
     };
     let done = act(peers, "copy blob", blob, &reason, work).await;
-    if !matches!(done, Ok(Look::Frozen)) {
+    if !matches!(done, Ok(RepairOutcome::Frozen)) {
         short.remove(&blob);
     }
     done
@@ -271,7 +271,7 @@ mod tests {
             storage.peers.reconciler.set_conditions(conditions);
             let mut short = BTreeMap::new();
             for _ in 0..PATIENCE {
-                look(&storage.peers, &mut short, false).await;
+                scan(&storage.peers, &mut short, false).await;
             }
             storage.blobs().info(stored.hash).await.unwrap().unwrap().nodes.len()
         };

@@ -1,26 +1,18 @@
 //! How full the room for blobs is, and what follows from that.
 
-use std::io;
-
 use net_disk::DiskUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::Usage;
 
-/// Blobs leave so much of a disk free, as a multiple of what counts as almost full. Logs and databases on the
-/// same disk refuse writes below one, and accept them again above two.
-const FREE: u64 = 3;
-/// Below this multiple the node is short of room.
+/// Below this multiple of what counts as almost full, the node is short of room.
 const SHORT: u64 = 4;
+/// Files take whole blocks.
+const BLOCK_BYTES: u64 = 4 << 10;
 
-/// `StorageFull` if a disk has no room for so many bytes of a blob.
-pub(crate) fn ensure_room(disk: DiskUsage, bytes: u64) -> io::Result<()> {
-    disk.ensure_room(bytes.saturating_add((FREE - 1) * disk.low_bytes()))
-}
-
-/// The bytes of blobs that a disk has room for.
-pub(crate) fn free_bytes(disk: DiskUsage) -> u64 {
-    disk.available_bytes.saturating_sub(FREE * disk.low_bytes())
+/// What a piece takes of the disk. One block stands for its record, so that small blobs count in full.
+pub(crate) fn on_disk(piece_bytes: u64) -> u64 {
+    piece_bytes.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES
 }
 
 impl Usage {
@@ -82,7 +74,28 @@ impl Pressure {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+
+    use net_disk::Room;
+    use net_node::NodeId;
+
     use super::*;
+    use crate::store::Store;
+
+    #[test]
+    #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    fn a_store_counts_its_pieces_once_and_again_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            let room = Room::default();
+            let store =
+                Store::open(NodeId(1), folder.path(), None, Some(room.clone()), false).unwrap();
+            for piece in [b"a", b"b", b"a"] {
+                store.put(piece, false, None).unwrap();
+            }
+            assert_eq!(room.blob_bytes().load(Ordering::Relaxed), 2 * on_disk(1));
+        }
+    }
 
     #[test]
     fn a_disk_full_of_blobs_has_room_for_a_log() {
@@ -90,7 +103,7 @@ mod tests {
         for total_bytes in [256 * MIB, 1 << 40] {
             let disk = |available_bytes| DiskUsage { total_bytes, available_bytes };
             let mut free = total_bytes;
-            while ensure_room(disk(free), MIB).is_ok() {
+            while disk(free).spare_bytes() >= MIB {
                 free -= free.min(MIB.max((free - 3 * disk(0).low_bytes()) / 2));
             }
             assert!(free >= 2 * disk(0).low_bytes(), "{free} of {total_bytes}");

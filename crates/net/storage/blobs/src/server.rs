@@ -16,8 +16,8 @@ use crate::blobs::Blobs;
 use crate::limits::MAX_ASKED_PIECES;
 use crate::peers::Peers;
 use crate::protocol::{
-    Answer, BLOBS, Collect, Everywhere, Get, HOLD, Hold, Keep, PAGE, Put, Release, STORAGE, Step,
-    Upload,
+    BLOBS, BlobResult, Collect, Get, HOLD, Keep, NodeResults, PAGE, Put, Release, STORAGE, Step,
+    StoreCopy, Upload,
 };
 use crate::record::Record;
 use crate::repair::Repair;
@@ -57,8 +57,9 @@ pub struct StorageOptions {
     pub members: Option<Members>,
     /// Bytes that blobs may use. By default all of the disk but a reserve.
     pub capacity_bytes: Option<u64>,
-    /// The room that blobs leave to a database on the same disk. With it, a start looks at each piece.
-    pub database: Option<crate::DatabaseRoom>,
+    /// The room that blobs share with a database and with logs on the same disk. With it, a start reads the
+    /// size of each piece.
+    pub room: Option<net_disk::Room>,
     /// Whether blobs move to other nodes that say the same while [`Pressure`](crate::Pressure) is high.
     pub overflows: bool,
     /// Runs what the node does for blobs without being asked.
@@ -74,7 +75,7 @@ impl Default for StorageOptions {
             teams: None,
             members: None,
             capacity_bytes: None,
-            database: None,
+            room: None,
             overflows: false,
             reconciler: Reconciler::default(),
         }
@@ -101,11 +102,11 @@ impl BlobStorage {
             teams,
             members,
             capacity_bytes,
-            database,
+            room,
             overflows,
             reconciler,
         } = options;
-        let open = move || Store::open(own, &place, capacity_bytes, database, overflows);
+        let open = move || Store::open(own, &place, capacity_bytes, room, overflows);
         let opened = tokio::task::spawn_blocking(open).await;
         let opened = opened.map_err(|error| BlobError::Storage(error.to_string()))?;
         let store = opened.map_err(|error| {
@@ -122,7 +123,7 @@ impl BlobStorage {
         let holding = peers.clone();
         let storage = node.service(STORAGE).server_stream(
             HOLD,
-            move |context: CallContext, hold: Hold, steps: RpcSender<Answer<Step>>| {
+            move |context: CallContext, hold: StoreCopy, steps: RpcSender<BlobResult<Step>>| {
                 let (peers, copied) = (holding.clone(), AtomicU64::new(0));
                 async move {
                     let work = async {
@@ -160,9 +161,9 @@ impl BlobStorage {
 
 /// Tells a caller every second how far some work is, and then its end.
 async fn report(
-    work: impl Future<Output = Answer<Vec<u64>>>,
+    work: impl Future<Output = BlobResult<Vec<u64>>>,
     copied: &AtomicU64,
-    mut steps: RpcSender<Answer<Step>>,
+    mut steps: RpcSender<BlobResult<Step>>,
 ) -> Result<(), RpcFailure> {
     let mut work = pin!(work);
     loop {
@@ -187,7 +188,7 @@ fn on<Q, A, F>(
 where
     Q: DeserializeOwned + Send + 'static,
     A: Serialize + Send + 'static,
-    F: Future<Output = Answer<A>> + Send + 'static,
+    F: Future<Output = BlobResult<A>> + Send + 'static,
 {
     let peers = peers.clone();
     service.unary(method, move |context: CallContext, request: Q| {
@@ -197,7 +198,7 @@ where
                 Ok(work) => work.await,
                 Err(error) => Err(error),
             };
-            Ok::<Answer<A>, RpcFailure>(answer)
+            Ok::<BlobResult<A>, RpcFailure>(answer)
         }
     })
 }
@@ -268,15 +269,15 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
     });
     let service =
         on(service, peers, ("collect-all", Access::Manage), async |peers, collect: Collect| {
-            Ok::<Everywhere<Collected>, _>(peers.ask_all("collect", &collect).await)
+            Ok::<NodeResults<Collected>, _>(peers.ask_all("collect", &collect).await)
         });
     let service = on(service, peers, ("usage-all", Access::Manage), async |peers, (): ()| {
-        Ok::<Everywhere<Usage>, _>(peers.ask_all("usage", &()).await)
+        Ok::<NodeResults<Usage>, _>(peers.ask_all("usage", &()).await)
     });
     let keeping = peers.clone();
     service.server_stream(
         "keep",
-        move |context: CallContext, request: Keep, steps: RpcSender<Answer<Step>>| {
+        move |context: CallContext, request: Keep, steps: RpcSender<BlobResult<Step>>| {
             let (peers, copied) = (keeping.clone(), AtomicU64::new(0));
             async move {
                 let work = async {

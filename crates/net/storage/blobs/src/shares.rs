@@ -1,4 +1,4 @@
-//! What each team uses of a node's room for blobs.
+//! What the blobs of each team use of a node's [`Room`].
 //!
 //! A piece counts for the team that first stores it on this node, until a collection removes it. So unfinished
 //! uploads and copies count too, and no size that a caller states matters.
@@ -13,8 +13,7 @@
 //!
 //! These files are not synced for each piece. After a power failure the newest pieces may count for no team.
 //!
-//! Invariants: a team has at most [`BLOB_COPY_SHARE_FACTOR`] times what stays free for teams, also with
-//! parallel uploads; teams leave a reserve for pieces of no team.
+//! Invariant: a team stays within its share, also with parallel uploads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -23,14 +22,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use net_disk::{Growth, Pending, Room, TeamId};
 use net_types::lock_for_disk;
 
 use crate::BlobHash;
-use crate::database_room::on_disk;
-use crate::limits::{
-    BLOB_COPY_SHARE_FACTOR, BLOB_UPLOAD_SHARE_FACTOR, MAX_BLOB_SHARE_PARTS, MAX_PIECE_BYTES,
-};
+use crate::limits::{MAX_BLOB_SHARE_PARTS, MAX_PIECE_BYTES};
 use crate::pieces::Pieces;
+use crate::room::on_disk;
 
 /// Joins the name of a team and that of the team for which it stores.
 const FOR: &str = " for ";
@@ -43,22 +41,23 @@ pub(crate) fn on_behalf(own: &str, other: &str) -> String {
 /// A team's share, or a part of it. Its text is the name of its file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ShareId {
-    team: BlobHash,
+    team: TeamId,
     part: Option<u16>,
 }
 
 impl ShareId {
     fn parse(text: &str) -> Option<Self> {
+        let id = |text: &str| text.parse().ok().map(|BlobHash(hash)| TeamId(hash));
         let Some((team, part)) = text.split_once('.') else {
-            return Some(Self { team: text.parse().ok()?, part: None });
+            return Some(Self { team: id(text)?, part: None });
         };
-        Some(Self { team: team.parse().ok()?, part: Some(part.parse().ok()?) })
+        Some(Self { team: id(team)?, part: Some(part.parse().ok()?) })
     }
 }
 
 impl fmt::Display for ShareId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.team)?;
+        write!(f, "{}", BlobHash(self.team.0))?;
         self.part.map_or(Ok(()), |part| write!(f, ".{part}"))
     }
 }
@@ -67,29 +66,27 @@ impl fmt::Display for ShareId {
 #[derive(Clone, Debug)]
 pub(crate) struct Charge {
     pub(crate) team: String,
-    /// The team may have so many times what stays free.
-    factor: u64,
+    growth: Growth,
 }
 
 impl Charge {
     /// For a piece that a team sends.
     pub(crate) fn upload(team: String) -> Self {
-        Self { team, factor: BLOB_UPLOAD_SHARE_FACTOR }
+        Self { team, growth: Growth::New }
     }
 
     /// For a piece that another node has accepted already.
     pub(crate) fn copy(team: String) -> Self {
-        Self { team, factor: BLOB_COPY_SHARE_FACTOR }
+        Self { team, growth: Growth::Copy }
     }
 
     fn id(&self) -> ShareId {
-        let hash = |name: &str| BlobHash::of(name.as_bytes(), false);
         let Some((own, _)) = self.team.split_once(FOR) else {
-            return ShareId { team: hash(&self.team), part: None };
+            return ShareId { team: TeamId::of(&self.team), part: None };
         };
-        let [low, high, ..] = hash(&self.team).0;
+        let [low, high, ..] = TeamId::of(&self.team).0;
         let part = u16::from_le_bytes([low, high]) % MAX_BLOB_SHARE_PARTS;
-        ShareId { team: hash(own), part: Some(part) }
+        ShareId { team: TeamId::of(own), part: Some(part) }
     }
 }
 
@@ -107,77 +104,68 @@ impl From<io::Error> for Refusal {
     }
 }
 
-#[derive(Default)]
-struct Sums {
-    /// What the pieces in each file take [`on_disk`].
-    used: BTreeMap<ShareId, u64>,
-    /// The same for each team, with all parts of its share.
-    teams: BTreeMap<BlobHash, u64>,
-    /// The part of all sums that is still being written, and so still seems free.
-    writing: u64,
-}
-
-impl Sums {
-    fn add(&mut self, id: ShareId, bytes: u64) {
-        *self.used.entry(id).or_default() += bytes;
-        *self.teams.entry(id.team).or_default() += bytes;
-    }
-
-    fn subtract(&mut self, id: ShareId, bytes: u64) {
-        subtract(&mut self.used, id, bytes);
-        subtract(&mut self.teams, id.team, bytes);
-    }
-
-    /// Fails unless more bytes fit into a team's share, and into the part of it that `id` names.
-    fn check(&self, id: ShareId, more: u64, free_bytes: u64, factor: u64) -> Result<(), Refusal> {
-        let within = |used_bytes, free_bytes| match fits(used_bytes, more, free_bytes, factor) {
-            true => Ok(()),
-            false => Err(Refusal::Share { used_bytes, free_bytes }),
-        };
-        let of_team = self.teams.get(&id.team).copied().unwrap_or(0);
-        within(of_team, free_bytes)?;
-        if id.part.is_none() {
-            return Ok(());
-        }
-        let left_of_share =
-            free_bytes.saturating_mul(factor).saturating_sub(of_team) / (factor + 1);
-        within(self.used.get(&id).copied().unwrap_or(0), left_of_share)
-    }
-}
-
-fn subtract<K: Ord>(sums: &mut BTreeMap<K, u64>, key: K, bytes: u64) {
-    let left = sums.remove(&key).unwrap_or(0).saturating_sub(bytes);
-    if left > 0 {
-        sums.insert(key, left);
-    }
-}
-
-fn fits(used_bytes: u64, more: u64, free_bytes: u64, factor: u64) -> bool {
-    let left = free_bytes.saturating_sub(more);
-    left > 0 && used_bytes + more <= left.saturating_mul(factor)
-}
+/// What the pieces in each file take [`on_disk`].
+type Sums = BTreeMap<ShareId, u64>;
 
 /// The pieces of each team on this node.
 pub(crate) struct Shares {
     folder: PathBuf,
+    pub(crate) room: Room,
     /// Also held while a file changes.
     sums: Mutex<Sums>,
 }
 
+impl Drop for Shares {
+    fn drop(&mut self) {
+        for (id, bytes) in lock_for_disk(&self.sums).iter() {
+            self.room.count(id.team, *bytes, 0);
+        }
+    }
+}
+
 impl Shares {
     /// Counts the pieces that are still there.
-    pub(crate) fn open(folder: &Path, pieces: &Pieces) -> io::Result<Self> {
-        let (shares, mut sums) =
-            (Self { folder: folder.join("shares"), sums: Mutex::default() }, Sums::default());
+    pub(crate) fn open(folder: &Path, pieces: &Pieces, room: Room) -> io::Result<Self> {
+        let shares = Self { folder: folder.join("shares"), room, sums: Mutex::default() };
         fs::create_dir_all(&shares.folder)?;
         for file in fs::read_dir(&shares.folder)? {
             let Some(id) = ShareId::parse(&file?.file_name().to_string_lossy()) else { continue };
+            let mut sum = 0;
             shares.retain(id, pieces, |piece| {
-                let bytes = pieces.len_of(piece);
-                bytes.map(|bytes| sums.add(id, on_disk(bytes))).is_some()
+                pieces.len_of(piece).map(|bytes| sum += on_disk(bytes)).is_some()
             })?;
+            shares.count(&mut lock_for_disk(&shares.sums), id, 0, sum);
         }
-        Ok(Self { sums: Mutex::new(sums), ..shares })
+        Ok(shares)
+    }
+
+    /// Notes that some pieces of a share had `before` bytes, and have `now`.
+    fn count(&self, sums: &mut Sums, id: ShareId, before: u64, now: u64) {
+        let old = sums.remove(&id).unwrap_or(0);
+        let new = (old + now).saturating_sub(before);
+        if new > 0 {
+            sums.insert(id, new);
+        }
+        self.room.count(id.team, old, new);
+    }
+
+    /// Fails unless more bytes fit into a team's share, and into the part of it that `id` names.
+    fn fits(
+        &self,
+        sums: &Sums,
+        (id, growth): (ShareId, Growth),
+        more: u64,
+        free_bytes: u64,
+    ) -> Result<(), Refusal> {
+        let within = |used_bytes, free_bytes| match growth.left(used_bytes, free_bytes) {
+            left if left >= more.max(1) => Ok(left),
+            _ => Err(Refusal::Share { used_bytes, free_bytes }),
+        };
+        let left = within(self.room.used(id.team), free_bytes)?;
+        match id.part {
+            Some(_) => within(sums.get(&id).copied().unwrap_or(0), left).map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Drops pieces from the file of a team.
@@ -213,14 +201,11 @@ impl Shares {
         charge: &Charge,
         more: u64,
         free: impl FnOnce() -> io::Result<u64>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Pending, Refusal> {
         let (id, mut sums) = (charge.id(), lock_for_disk(&self.sums));
-        sums.check(id, more, free()?.saturating_sub(sums.writing), charge.factor)?;
-        if more > 0 {
-            sums.add(id, more);
-            sums.writing += more;
-        }
-        Ok(())
+        self.fits(&sums, (id, charge.growth), more, free()?)?;
+        self.count(&mut sums, id, 0, more);
+        Ok(self.room.pending(more))
     }
 
     /// Fails if a team is above its share.
@@ -229,7 +214,7 @@ impl Shares {
         charge: &Charge,
         free: impl FnOnce() -> io::Result<u64>,
     ) -> Result<(), Refusal> {
-        self.reserve(charge, 0, free)
+        self.reserve(charge, 0, free).map(drop)
     }
 
     /// Stores a piece within the share of a team.
@@ -241,12 +226,12 @@ impl Shares {
         free: impl FnOnce() -> io::Result<u64>,
     ) -> Result<(), Refusal> {
         let (id, more) = (charge.id(), on_disk(bytes.len() as u64));
-        self.reserve(charge, more, free)?;
+        let pending = self.reserve(charge, more, free)?;
         let is_new = pieces.put(hash, bytes);
+        drop(pending);
         let mut sums = lock_for_disk(&self.sums);
-        sums.writing -= more;
         if !matches!(is_new, Ok(true)) {
-            sums.subtract(id, more);
+            self.count(&mut sums, id, more, 0);
             return Ok(is_new.map(drop)?);
         }
         let path = self.folder.join(id.to_string());
@@ -259,7 +244,7 @@ impl Shares {
         pieces: &Pieces,
         mut removed: HashMap<BlobHash, u64>,
     ) -> io::Result<()> {
-        let teams: Vec<ShareId> = lock_for_disk(&self.sums).used.keys().copied().collect();
+        let teams: Vec<ShareId> = lock_for_disk(&self.sums).keys().copied().collect();
         for id in teams {
             if removed.is_empty() {
                 break;
@@ -268,7 +253,7 @@ impl Shares {
             self.retain(id, pieces, |piece| {
                 removed.remove(piece).map(|bytes| freed += on_disk(bytes)).is_none()
             })?;
-            sums.subtract(id, freed);
+            self.count(&mut sums, id, freed, 0);
         }
         Ok(())
     }
@@ -276,8 +261,6 @@ impl Shares {
     /// Whether some team has no room for one more piece.
     pub(crate) fn is_any_full(&self, free_bytes: u64) -> bool {
         let (sums, piece) = (lock_for_disk(&self.sums), on_disk(MAX_PIECE_BYTES as u64));
-        sums.used
-            .keys()
-            .any(|id| sums.check(*id, piece, free_bytes, BLOB_UPLOAD_SHARE_FACTOR).is_err())
+        sums.keys().any(|id| self.fits(&sums, (*id, Growth::New), piece, free_bytes).is_err())
     }
 }

@@ -16,20 +16,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use net_disk::{Disk, DiskUsage, FolderLock, FsDisk, is_full, private_folder, sync_folder};
+use net_disk::{Disk, DiskUsage, FolderLock, FsDisk, Room, is_full, private_folder, sync_folder};
 use net_node::NodeId;
 use net_types::lock;
 use tokio::sync::Semaphore;
 
-use crate::limits::{BLOB_RESERVE_PARTS, MAX_BLOB_DEPTH, MAX_PIECE_BYTES};
+use crate::limits::{MAX_BLOB_DEPTH, MAX_PIECE_BYTES};
 use crate::pieces::{Piece, Pieces};
-use crate::protocol::{Answer, Collect, Collected, PAGE, Release, Usage};
+use crate::protocol::{BlobResult, Collect, Collected, PAGE, Release, Usage};
 use crate::record::{Name, Record};
-use crate::room::{ensure_room, free_bytes};
 use crate::shares::{Charge, Refusal, Shares};
 use crate::tree::{Node, NodeKind};
 use crate::uploads::Uploads;
-use crate::{BlobError, BlobHash, DatabaseRoom, Pressure};
+use crate::{BlobError, BlobHash, Pressure};
 
 /// Pieces that are read and written at the same time; each has up to 4 MiB of memory.
 const MAX_AT_WORK: usize = 16;
@@ -50,7 +49,7 @@ pub(crate) struct Store {
     turn: RwLock<()>,
     at_work: Arc<Semaphore>,
     capacity_bytes: Option<u64>,
-    database: Option<DatabaseRoom>,
+    room: Option<Room>,
     pub(crate) overflows: bool,
     pressure: Mutex<Pressure>,
     pub(crate) moved: Moved,
@@ -109,13 +108,13 @@ impl Store {
         own: NodeId,
         folder: &Path,
         capacity_bytes: Option<u64>,
-        database: Option<DatabaseRoom>,
+        room: Option<Room>,
         overflows: bool,
     ) -> io::Result<Self> {
         private_folder(folder)?;
         fs::create_dir_all(folder.join("records"))?;
         let lock = FolderLock::acquire(folder).map_err(io::Error::other)?;
-        let disk_bytes = database.as_ref().map(|room| room.blob_bytes.clone());
+        let disk_bytes = room.as_ref().map(|room| room.blob_bytes().clone());
         let pieces = Pieces::open(folder, capacity_bytes.is_some(), disk_bytes)?;
         let mut records = BTreeMap::new();
         for file in fs::read_dir(folder.join("records"))? {
@@ -125,7 +124,7 @@ impl Store {
             }
         }
         Ok(Self {
-            shares: Shares::open(folder, &pieces)?,
+            shares: Shares::open(folder, &pieces, room.clone().unwrap_or_default())?,
             pieces,
             own,
             disk: FsDisk::open(folder)?,
@@ -134,7 +133,7 @@ impl Store {
             turn: RwLock::new(()),
             at_work: Arc::new(Semaphore::new(MAX_AT_WORK)),
             capacity_bytes,
-            database,
+            room,
             overflows,
             pressure: Mutex::default(),
             moved: Moved::default(),
@@ -146,8 +145,8 @@ impl Store {
     /// Does work that waits for the disk on a thread of its own.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl FnOnce(&Self) -> Answer<T> + Send + 'static,
-    ) -> Answer<T> {
+        work: impl FnOnce(&Self) -> BlobResult<T> + Send + 'static,
+    ) -> BlobResult<T> {
         let closed = |error: tokio::sync::AcquireError| BlobError::Storage(error.to_string());
         let turn = self.at_work.clone().acquire_owned().await.map_err(closed)?;
         let store = self.clone();
@@ -168,11 +167,11 @@ impl Store {
     /// The disk without the room of the database.
     fn disk_usage(&self) -> io::Result<DiskUsage> {
         let disk = self.disk.usage()?;
-        Ok(self.database.as_ref().map_or(disk, |room| room.for_blobs(disk)))
+        Ok(self.room.as_ref().map_or(disk, |room| room.for_files(disk)))
     }
 
     /// Bytes that are free for blobs, and all that they may use.
-    fn room(&self) -> Answer<(u64, u64)> {
+    fn room(&self) -> BlobResult<(u64, u64)> {
         let DiskUsage { total_bytes, available_bytes, .. } =
             self.disk_usage().map_err(|error| self.fault(&error))?;
         let Some((capacity, used)) = self.capacity_bytes.zip(self.pieces.bytes()) else {
@@ -181,12 +180,16 @@ impl Store {
         Ok((capacity.saturating_sub(used).min(available_bytes), capacity))
     }
 
-    /// Bytes that teams may still use. They leave a reserve.
-    fn free_for_teams(&self) -> io::Result<u64> {
+    /// Bytes of further pieces that fit.
+    fn free_bytes(&self) -> io::Result<u64> {
         let used = self.pieces.bytes().unwrap_or(0);
         let left = self.capacity_bytes.map_or(u64::MAX, |capacity| capacity.saturating_sub(used));
-        let free = free_bytes(self.disk_usage()?).min(left);
-        Ok(free.saturating_sub((free + used) / BLOB_RESERVE_PARTS))
+        Ok(self.disk_usage()?.spare_bytes().min(left))
+    }
+
+    /// Bytes that teams may still use. They leave a reserve.
+    fn free_for_teams(&self) -> io::Result<u64> {
+        Ok(self.shares.room.for_teams(self.free_bytes()?, self.pieces.bytes().unwrap_or(0)))
     }
 
     fn refused(&self, charge: &Charge, refusal: Refusal) -> BlobError {
@@ -200,20 +203,20 @@ impl Store {
     }
 
     /// Fails if a team is above its share.
-    pub(crate) fn check_share(&self, charge: &Charge) -> Answer<()> {
+    pub(crate) fn check_share(&self, charge: &Charge) -> BlobResult<()> {
         let checked = self.shares.check(charge, || self.free_for_teams());
         checked.map_err(|refusal| self.refused(charge, refusal))
     }
 
     /// How full the room is now.
-    pub(crate) fn pressure(&self) -> Answer<Pressure> {
+    pub(crate) fn pressure(&self) -> BlobResult<Pressure> {
         let (free, all) = self.room()?;
         let mut pressure = lock(&self.pressure);
         *pressure = pressure.next(all.saturating_sub(free), all);
         Ok(*pressure)
     }
 
-    pub(crate) fn get(&self, hash: &BlobHash) -> Answer<Option<Piece>> {
+    pub(crate) fn get(&self, hash: &BlobHash) -> BlobResult<Option<Piece>> {
         self.pieces.get(hash).map_err(|error| self.fault(&error))
     }
 
@@ -228,17 +231,14 @@ impl Store {
         bytes: &[u8],
         is_node: bool,
         charge: Option<&Charge>,
-    ) -> Answer<BlobHash> {
+    ) -> BlobResult<BlobHash> {
         if bytes.len() > MAX_PIECE_BYTES {
             return Err(BlobError::Invalid(format!("a piece has {MAX_PIECE_BYTES} bytes at most")));
         }
         let len = bytes.len() as u64;
-        let disk = self.disk_usage().and_then(|disk| ensure_room(disk, len));
-        let room = disk.and_then(|()| match self.capacity_bytes.zip(self.pieces.bytes()) {
-            Some((capacity, used)) if used + len > capacity => Err(ErrorKind::StorageFull.into()),
-            _ => Ok(()),
-        });
-        room.map_err(|error| self.fault(&error))?;
+        if len > self.free_bytes().map_err(|error| self.fault(&error))? {
+            return Err(self.fault(&ErrorKind::StorageFull.into()));
+        }
         let hash = BlobHash::of(bytes, is_node);
         let Some(charge) = charge.filter(|_| !self.pieces.renew(&hash)) else {
             return self.pieces.put(&hash, bytes).map(|_| hash).map_err(|error| self.fault(&error));
@@ -249,7 +249,7 @@ impl Store {
     }
 
     /// Which of the pieces are here and sound. They are as young as new ones then.
-    pub(crate) fn have(&self, pieces: &[BlobHash]) -> Answer<Vec<bool>> {
+    pub(crate) fn have(&self, pieces: &[BlobHash]) -> BlobResult<Vec<bool>> {
         let has = |piece| Ok(self.pieces.renew(piece) && self.get(piece)?.is_some());
         pieces.iter().map(has).collect()
     }
@@ -260,7 +260,7 @@ impl Store {
         &self,
         (blob, is_data): (BlobHash, bool),
         see: &mut dyn FnMut(&BlobHash) -> bool,
-    ) -> Answer<Vec<BlobHash>> {
+    ) -> BlobResult<Vec<BlobHash>> {
         // Others may send trees whose nodes name each other thousands of times.
         let mut seen = HashSet::new();
         let (mut missing, mut rest) = (Vec::new(), vec![(blob, !is_data, 0)]);
@@ -291,13 +291,13 @@ impl Store {
     }
 
     /// Whether all pieces of a blob are here.
-    pub(crate) fn is_whole(&self, blob: BlobHash) -> Answer<bool> {
+    pub(crate) fn is_whole(&self, blob: BlobHash) -> BlobResult<bool> {
         let is_data = self.record(&blob).is_some_and(|record| record.is_data);
         Ok(self.walk((blob, is_data), &mut |hash| self.pieces.has(hash))?.is_empty())
     }
 
     /// Records a blob if all its pieces are here.
-    pub(crate) fn keep(&self, record: &Record) -> Answer<Kept> {
+    pub(crate) fn keep(&self, record: &Record) -> BlobResult<Kept> {
         record.check()?;
         let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
         let is_data = self.get(&record.hash)?.is_some_and(|root| !root.is_node);
@@ -310,7 +310,7 @@ impl Store {
     }
 
     /// Writes a record, with the names that are known already.
-    fn save(&self, record: &Record) -> Answer<Kept> {
+    fn save(&self, record: &Record) -> BlobResult<Kept> {
         // No other thread changes the record meanwhile, and readers of it do not wait for the disk.
         let _turn = self.pieces.turn(&record.hash);
         let mut all = record.clone();
@@ -358,7 +358,7 @@ impl Store {
 
     /// Takes over the names that another node has for a blob that this one keeps as well. One that was released
     /// here may lack pieces, so it comes back only as a copy.
-    pub(crate) fn merge(&self, theirs: &Record) -> Answer<()> {
+    pub(crate) fn merge(&self, theirs: &Record) -> BlobResult<()> {
         theirs.check()?;
         let is_kept = self.record(&theirs.hash).is_some_and(|record| record.wanted() > 0);
         if is_kept { self.save(theirs).map(drop) } else { Ok(()) }
@@ -369,7 +369,7 @@ impl Store {
         &self,
         release: &Release,
         is_reserved: &dyn Fn(&str) -> bool,
-    ) -> Answer<usize> {
+    ) -> BlobResult<usize> {
         let Some(mut record) = self.record(&release.blob) else { return Ok(0) };
         let mut released = 0;
         for (name, state) in &mut record.names {
@@ -393,7 +393,7 @@ impl Store {
         &self,
         records: impl Iterator<Item = &'r Record>,
         kept: &mut HashSet<BlobHash>,
-    ) -> Answer<()> {
+    ) -> BlobResult<()> {
         for record in records.filter(|record| record.wanted() > 0) {
             let missing = self.walk((record.hash, record.is_data), &mut |hash| {
                 kept.insert(*hash);
@@ -408,7 +408,7 @@ impl Store {
     }
 
     /// Removes pieces that no kept blob needs.
-    pub(crate) fn collect(&self, collect: Collect, now_ms: u64) -> Answer<Collected> {
+    pub(crate) fn collect(&self, collect: Collect, now_ms: u64) -> BlobResult<Collected> {
         // Uploads go on while most blobs are read.
         let (before, mut kept) = (lock(&self.records).clone(), HashSet::new());
         self.mark(before.values(), &mut kept)?;
@@ -431,7 +431,7 @@ impl Store {
         self.shares.release(&self.pieces, removed).and(swept).map_err(|error| self.fault(&error))
     }
 
-    fn forget(&self, blob: &BlobHash) -> Answer<()> {
+    fn forget(&self, blob: &BlobHash) -> BlobResult<()> {
         let _turn = self.pieces.turn(blob);
         let folder = self.folder.join("records");
         let removed = fs::remove_file(folder.join(format!("{blob}.json")));
@@ -453,7 +453,7 @@ impl Store {
     }
 
     /// Gives up a copy that another node has taken over, unless the blob was named or released meanwhile.
-    pub(crate) fn give_up(&self, old: &Record) -> Answer<bool> {
+    pub(crate) fn give_up(&self, old: &Record) -> BlobResult<bool> {
         let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
         let is_same = self.record(&old.hash).as_ref() == Some(old);
         if is_same {
@@ -462,7 +462,7 @@ impl Store {
         Ok(is_same)
     }
 
-    pub(crate) fn usage(&self) -> Answer<Usage> {
+    pub(crate) fn usage(&self) -> BlobResult<Usage> {
         let (free_bytes, disk_bytes) = self.room()?;
         let pressure = self.pressure()?;
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;

@@ -10,7 +10,7 @@ use crate::BlobHash;
 use crate::limits::MAX_BLOB_CHILDREN;
 
 numbers! {
-    /// What the children of a node are.
+    /// The kind of a node's children.
     pub enum NodeKind {
         /// The bytes of a blob, one after the other.
         Data = 1 as "data",

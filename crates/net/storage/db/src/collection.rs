@@ -8,7 +8,8 @@ use net_wire::schema::Wire;
 
 use crate::model::{ADDED, ALWAYS, REPLACED, encode, replace_all};
 use crate::{
-    Changes, DbError, FoldOptions, Folded, Model, OnError, Place, SavedState, Stored, WriteToken,
+    Changes, DbError, FoldOptions, Folded, Model, OnError, Positioned, SavedState, Stored,
+    WriteToken,
 };
 
 /// Time until the own state has an own write.
@@ -123,7 +124,7 @@ impl<M: Model> Collection<M> {
 
     /// Replaces all rows by those of a saved state.
     pub(crate) async fn restore(&self, saved: &SavedState) -> Result<WriteToken, DbError> {
-        let mut rows = Place::<Stored<M>>::load(saved)?.state.0;
+        let mut rows = Positioned::<Stored<M>>::load(saved)?.state.0;
         let mut rest = rows.split(PART_BYTES);
         let mut token =
             self.append(REPLACED, &replace_all(ALWAYS, &rows).map_err(invalid)?).await?;

@@ -52,7 +52,7 @@ pub enum OnError {
 
 /// A state and its place in the log.
 #[derive(Debug, Default)]
-pub struct Place<F> {
+pub struct Positioned<F> {
     /// The state.
     pub state: F,
     /// Sequence number after the last event that was applied or skipped.
@@ -63,7 +63,7 @@ pub struct Place<F> {
     pub gaps: Vec<Range<u64>>,
 }
 
-impl<F: Fold> Place<F> {
+impl<F: Fold> Positioned<F> {
     /// Applies the next event. Earlier events are ignored. It is an error if the log has dropped events that
     /// the state lacks, or has lost events that the state has.
     pub fn take(&mut self, event: &Event, on_error: OnError) -> Result<(), FoldError> {

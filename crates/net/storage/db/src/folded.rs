@@ -11,7 +11,7 @@ use net_redex::{Log, LogsError};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use crate::{Bundle, DbError, Fold, OnError, Place, SavedState, SnapshotError, WriteToken};
+use crate::{Bundle, DbError, Fold, OnError, Positioned, SavedState, SnapshotError, WriteToken};
 
 /// Callers that wait for events of one fold.
 const MAX_WAITERS: usize = 1_024;
@@ -40,7 +40,7 @@ impl Default for FoldOptions {
     }
 }
 
-/// How far a state is.
+/// The progress of a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Sequence number after the last event of the state.
@@ -52,13 +52,13 @@ pub struct Progress {
 }
 
 struct Shared<F> {
-    place: RwLock<Place<F>>,
+    place: RwLock<Positioned<F>>,
     progress: watch::Sender<Progress>,
     waiters: Semaphore,
 }
 
 impl<F> Shared<F> {
-    fn read<T>(&self, look: impl FnOnce(&Place<F>) -> T) -> T {
+    fn read<T>(&self, look: impl FnOnce(&Positioned<F>) -> T) -> T {
         // A fold that panicked has stopped; its state is as it was left.
         look(&self.place.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -68,7 +68,7 @@ impl<F: Fold> Shared<F> {
     /// Begins with an empty state again.
     fn reset(&self) {
         let mut place = self.place.write().unwrap_or_else(PoisonError::into_inner);
-        *place = Place::default();
+        *place = Positioned::default();
         self.progress.send_modify(|progress| {
             progress.next = 0;
             progress.rebuilds += 1;
@@ -110,7 +110,7 @@ impl<F: Fold> Folded<F> {
     /// and says which versions do not fit.
     pub async fn open(log: &Log, options: FoldOptions) -> Result<Self, DbError> {
         let (place, outdated) = match &options.file {
-            None => (Place::default(), None),
+            None => (Positioned::default(), None),
             Some(path) => {
                 let named = |source| SnapshotError::FoldFile {
                     path: path.clone(),
@@ -120,13 +120,13 @@ impl<F: Fold> Folded<F> {
                     .map_err(named)?
                     .and_then(|bundle| bundle.0.into_iter().next())
                 {
-                    None => (Place::default(), None),
+                    None => (Positioned::default(), None),
                     // The log was removed, and another one has its name.
-                    Some(saved) if saved.log != log.id() => (Place::default(), None),
-                    Some(saved) => match Place::load(&saved) {
+                    Some(saved) if saved.log != log.id() => (Positioned::default(), None),
+                    Some(saved) => match Positioned::load(&saved) {
                         Ok(place) => (place, None),
                         Err(error @ SnapshotError::Form { .. }) => {
-                            (Place::default(), Some(error.to_string()))
+                            (Positioned::default(), Some(error.to_string()))
                         }
                         Err(error) => return Err(named(error).into()),
                     },
@@ -142,10 +142,15 @@ impl<F: Fold> Folded<F> {
         options: FoldOptions,
         saved: &SavedState,
     ) -> Result<Self, DbError> {
-        Ok(Self::start(log, options, Place::load(saved)?, None))
+        Ok(Self::start(log, options, Positioned::load(saved)?, None))
     }
 
-    fn start(log: &Log, options: FoldOptions, place: Place<F>, outdated: Option<String>) -> Self {
+    fn start(
+        log: &Log,
+        options: FoldOptions,
+        place: Positioned<F>,
+        outdated: Option<String>,
+    ) -> Self {
         let (progress, _) = watch::channel(Progress { next: place.next, ..Progress::default() });
         let place = RwLock::new(place);
         let shared = Arc::new(Shared { place, progress, waiters: Semaphore::new(MAX_WAITERS) });
@@ -181,7 +186,7 @@ impl<F: Fold> Folded<F> {
         }
         self.wait_until(token.seq() + 1, time).await?;
         let gap =
-            |place: &Place<F>| place.gaps.iter().find(|it| it.contains(&token.seq())).cloned();
+            |place: &Positioned<F>| place.gaps.iter().find(|it| it.contains(&token.seq())).cloned();
         if let Some(gap) = self.shared.read(gap) {
             return Err(
                 LogsError::Lost { name: self.log.name().to_owned(), from: gap.start }.into()
@@ -319,7 +324,7 @@ async fn follow<F: Fold>(
     end.reason = reason;
 }
 
-/// Tells those who wait for a state that it changes no more.
+/// Tells the waiters of a state that it no longer changes.
 struct End<'a> {
     progress: &'a watch::Sender<Progress>,
     reason: String,

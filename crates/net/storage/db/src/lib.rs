@@ -57,7 +57,7 @@ mod token;
 pub use collection::Write;
 pub use db::NetDb;
 pub use error::DbError;
-pub use fold::{Fold, FoldError, OnError, Place};
+pub use fold::{Fold, FoldError, OnError, Positioned};
 pub use folded::{Changes, FoldOptions, Folded, Progress};
 pub use memories::{Memories, Memory, MemoryQuery, MemoryState};
 pub use model::{Change, Model, Stored};

@@ -37,7 +37,10 @@ fn events(changes: &[(u8, u64, String)]) -> Vec<Event> {
     (0..).zip(changes).map(make).collect()
 }
 
-fn fold(mut place: Place<Stored<TaskState>>, events: &[Event]) -> Place<Stored<TaskState>> {
+fn fold(
+    mut place: Positioned<Stored<TaskState>>,
+    events: &[Event],
+) -> Positioned<Stored<TaskState>> {
     events.iter().for_each(|event| place.take(event, OnError::Skip).unwrap());
     place
 }
@@ -50,20 +53,20 @@ proptest! {
         back in 0usize..5,
     ) {
         let events = events(&changes);
-        let whole = fold(Place::default(), &events).save("id").unwrap();
+        let whole = fold(Positioned::default(), &events).save("id").unwrap();
         let cut = cut.index(events.len() + 1);
-        let saved = fold(Place::default(), &events[..cut]).save("id").unwrap();
+        let saved = fold(Positioned::default(), &events[..cut]).save("id").unwrap();
         let bytes = Bundle(vec![saved]).encode().unwrap();
         let saved = Bundle::decode(&bytes.into()).unwrap().0.remove(0);
         // Events that the state has already may come again.
         let rest = &events[cut.saturating_sub(back)..];
-        let again = fold(Place::load(&saved).unwrap(), rest).save("id").unwrap();
+        let again = fold(Positioned::load(&saved).unwrap(), rest).save("id").unwrap();
         prop_assert_eq!(whole, again);
     }
 
     #[test]
     fn damaged_files_are_refused_and_never_panic(at in any::<prop::sample::Index>(), bit in 0u8..8) {
-        let place = fold(Place::default(), &events(&[(1, 0, "a".to_owned())]));
+        let place = fold(Positioned::default(), &events(&[(1, 0, "a".to_owned())]));
         let mut bytes = Bundle(vec![place.save("id").unwrap()]).encode().unwrap();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
@@ -73,15 +76,15 @@ proptest! {
 
 #[test]
 fn a_gap_stops_a_fold_unless_an_event_has_all_rows() {
-    let mut place = Place::<Stored<TaskState>>::default();
+    let mut place = Positioned::<Stored<TaskState>>::default();
     let created = Created { title: "a".to_owned() }.to_bytes();
     let error = place.take(&event(7, 1, &created), OnError::Skip).unwrap_err();
     assert_eq!(error.0, "the events from 0 to 6 were dropped");
-    let rows = fold(Place::default(), &events(&[(1, 0, "a".to_owned())])).state;
+    let rows = fold(Positioned::default(), &events(&[(1, 0, "a".to_owned())])).state;
     let outdated = replace_all(6, &rows).unwrap();
     assert!(place.take(&event(7, REPLACED, &outdated), OnError::Skip).is_err());
     for base in [7, ALWAYS] {
-        let mut place = Place::<Stored<TaskState>>::default();
+        let mut place = Positioned::<Stored<TaskState>>::default();
         place.take(&event(7, REPLACED, &replace_all(base, &rows).unwrap()), OnError::Stop).unwrap();
         assert_eq!(
             serde_json::to_string(&place.state).unwrap(),
@@ -122,8 +125,8 @@ fn bytes_are_pinned() {
 #[test]
 fn rows_that_were_split_are_the_same_again() {
     let changes: Vec<_> = (0..50).map(|number| (1, 0, "a".repeat(number))).collect();
-    let whole = fold(Place::default(), &events(&changes)).state.0;
-    let mut first = fold(Place::default(), &events(&changes)).state.0;
+    let whole = fold(Positioned::default(), &events(&changes)).state.0;
+    let mut first = fold(Positioned::default(), &events(&changes)).state.0;
     let (mut rest, mut parts) = (first.split(1_000), 1);
     while let Some(mut rows) = rest {
         rest = rows.split(1_000);

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use crate::entry::{EntryId, StoredVote};
 use crate::record::{ChainHash, RECORD_ALIGN, record_bytes};
 
-/// Where a record is.
+/// The position of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     /// Number of the segment. A log never reaches 2^32 segments.

@@ -17,7 +17,8 @@ use crate::state::{LogCounters, LogOptions, State};
 use crate::writer::{Completion, WriterHandle, start, start_writing};
 use net_disk::Disk;
 
-/// What a caller waits for. What is written survives the process, what is durable the machine too.
+/// What a caller waits for. A written record survives a crash of the process; a durable record also survives a
+/// crash of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
     /// Written to the files, and not synced.
@@ -312,18 +313,18 @@ impl<D: Completion> Log<D> {
     }
 
     /// Whether what finds no room on the disk waits for it.
-    pub fn is_patient(&self) -> bool {
-        self.shared.lock().is_patient
+    pub fn waits_for_space(&self) -> bool {
+        self.shared.lock().waits_for_space
     }
 
     /// Lets writes fail from now on that find no room, those that wait included. For the end of a node.
-    pub fn end_patience(&self) {
-        self.shared.lock().is_patient = false;
+    pub fn stop_waiting_for_space(&self) {
+        self.shared.lock().waits_for_space = false;
         self.retry();
     }
 
     /// Whether new segments are small, for a disk that is almost full. Each costs two syncs more.
-    pub fn set_frugal(&self, is_frugal: bool) {
+    pub fn set_small_segments(&self, is_frugal: bool) {
         self.shared.lock().is_frugal = is_frugal;
     }
 
@@ -340,6 +341,21 @@ impl<D: Completion> Log<D> {
     /// Bytes of the log's files, without a look at the disk.
     pub fn file_bytes(&self) -> u64 {
         self.shared.lock().file_bytes()
+    }
+
+    /// The part of [`Log::file_bytes`] that takes room on the disk.
+    pub fn disk_bytes(&self) -> u64 {
+        self.shared.lock().disk_bytes()
+    }
+
+    /// The bytes that entries with these payloads take, if they need a further segment.
+    pub fn overflow(&self, payload_bytes: impl Iterator<Item = usize>) -> Option<u64> {
+        self.shared.lock().overflow(payload_bytes)
+    }
+
+    /// Keeps new segments below a size. They are never smaller than those of [`Log::set_small_segments`].
+    pub fn limit_segments(&self, bytes: u64) {
+        self.shared.lock().segment_limit = bytes;
     }
 
     /// Counters for metrics.

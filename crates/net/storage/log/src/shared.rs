@@ -29,7 +29,7 @@ fn make_durable(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<()> {
     file.sync_data()
 }
 
-/// The log, for all of its users. `D` are the completions of those who wait for the disk.
+/// The log, for all of its users. `D` are the completions of the callers that wait for the disk.
 pub(crate) struct Shared<D> {
     pub disk: Arc<dyn Disk>,
     pub options: LogOptions,

@@ -153,9 +153,13 @@ pub(crate) struct State<D> {
     waiting: Option<Batch<D>>,
     is_retry_due: bool,
     /// Whether a batch waits for room instead of failing.
-    pub is_patient: bool,
+    pub waits_for_space: bool,
     /// Bytes of the next segment.
     next_bytes: u64,
+    /// Bytes that a new segment has at most, unless it is frugal or its first record needs more.
+    pub segment_limit: u64,
+    /// The first segment of this opening. The unused ends of earlier ones take no room.
+    first_opened: u64,
     /// Whether new segments are small, since the disk is almost full.
     pub is_frugal: bool,
     /// The first failed write.
@@ -208,8 +212,10 @@ impl<D> State<D> {
             closing: false,
             waiting: None,
             is_retry_due: false,
-            is_patient: false,
+            waits_for_space: false,
             next_bytes: options.segment_bytes,
+            segment_limit: u64::MAX,
+            first_opened: 0,
             is_frugal,
             failure: None,
             damage: None,
@@ -224,6 +230,7 @@ impl<D> State<D> {
             }
             (false, false) => state.roll(0),
         }
+        state.first_opened = state.active.sequence;
         state.check_invariants();
         state
     }
@@ -234,9 +241,10 @@ impl<D> State<D> {
     }
 
     fn open_segment(&mut self, sequence: u64, previous_end: u64, record_bytes: usize) {
+        let least = self.options.segment_bytes / FRUGAL_SHARE;
         let nominal = match self.is_frugal {
-            true => self.options.segment_bytes / FRUGAL_SHARE,
-            false => self.next_bytes,
+            true => least,
+            false => self.next_bytes.min(self.segment_limit / least.max(1) * least).max(least),
         };
         self.next_bytes = (self.next_bytes * 2).min(self.options.max_segment_bytes);
         let capacity = capacity_for(nominal, record_bytes);
@@ -354,6 +362,20 @@ impl<D> State<D> {
     /// Bytes of all files.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.segments.values().map(|segment| segment.capacity).sum()
+    }
+
+    /// Bytes of the files that take room on the disk.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let pairs = self.segments.values().zip(self.segments.values().skip(1));
+        let old = pairs.take_while(|(segment, _)| segment.sequence < self.first_opened);
+        let unused = old.map(|(segment, next)| segment.capacity.saturating_sub(next.previous_end));
+        self.file_bytes() - unused.sum::<u64>()
+    }
+
+    /// The bytes of records with these payloads, unless they fit into the newest segment.
+    pub(crate) fn overflow(&self, payload_bytes: impl Iterator<Item = usize>) -> Option<u64> {
+        let bytes = payload_bytes.map(|bytes| record_bytes(bytes) as u64).sum();
+        Some(bytes).filter(|bytes| self.end + bytes > self.active.capacity)
     }
 
     /// Queues the removal of the segments before the oldest entry.

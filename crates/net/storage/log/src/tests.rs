@@ -342,7 +342,7 @@ fn what_waits_for_room_fails_when_the_log_is_closed() {
     log.append([entry(1, 20, 100)], Ack(outcomes.clone(), 20)).unwrap();
     write_batch(log.shared());
     assert!(log.is_waiting());
-    log.end_patience();
+    log.stop_waiting_for_space();
     write_batch(log.shared());
     assert_eq!(*outcomes.0.lock().unwrap(), [(20, Err(io::ErrorKind::StorageFull))]);
     assert!(log.has_failed());

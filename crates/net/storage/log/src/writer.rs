@@ -51,7 +51,7 @@ impl<D: Completion> Drop for WriterHandle<D> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.closing = true;
-        state.is_patient = false;
+        state.waits_for_space = false;
         state.retry();
         state.idle = false;
         drop(state);
@@ -77,7 +77,7 @@ pub(crate) fn start_writing<D: Completion>(shared: &Shared<D>) -> Result<(), Log
     if let Some(failure) = &state.failure {
         return Err(LogError::Io(failure.to_io()));
     }
-    state.is_patient = true;
+    state.waits_for_space = true;
     Ok(())
 }
 
@@ -195,7 +195,7 @@ pub(crate) fn write_batch<D: Completion>(shared: &Shared<D>) {
         state.counters.syncs.merge(&syncs);
         let result = match result {
             Ok(()) => Ok(batch.end),
-            Err(Stop::NoRoom(_)) if state.is_patient => return state.hold(batch),
+            Err(Stop::NoRoom(_)) if state.waits_for_space => return state.hold(batch),
             Err(Stop::NoRoom(error) | Stop::Failed(error)) => Err(Failure::new(&error)),
         };
         state.end_batch(result, dirty);

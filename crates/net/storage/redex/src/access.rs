@@ -6,7 +6,7 @@ use std::sync::Arc;
 use net_node::NodeId;
 
 use crate::logs::name_of;
-use crate::protocol::Answer;
+use crate::protocol::LogsResult;
 use crate::{Logs, LogsError};
 
 /// What another node wants to do with a log.
@@ -22,14 +22,14 @@ pub enum Use {
 
 /// What another node wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Want<'a> {
+pub enum Intent<'a> {
     /// Use the log with this name.
     Log(Use, &'a str),
     /// Store logs together with this node.
     Store,
 }
 
-impl fmt::Display for Want<'_> {
+impl fmt::Display for Intent<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(Use::Read, log) => write!(f, "read the log {log:?}"),
@@ -41,27 +41,28 @@ impl fmt::Display for Want<'_> {
 }
 
 /// Says whether a node may do something.
-pub type Admission = Arc<dyn Fn(NodeId, Want<'_>) -> bool + Send + Sync>;
+pub type Admission = Arc<dyn Fn(NodeId, Intent<'_>) -> bool + Send + Sync>;
 /// Tells all nodes that store logs together.
 pub type Members = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
 /// Checks callers. Without an admission, all nodes of the mesh may do everything.
 pub(crate) struct Guard {
     pub(crate) admission: Option<Admission>,
+    pub(crate) teams: Option<net_disk::Teams>,
     pub(crate) logs: Logs,
 }
 
 impl Guard {
-    pub(crate) fn check(&self, caller: NodeId, want: Want<'_>) -> Answer<()> {
+    pub(crate) fn check(&self, caller: NodeId, want: Intent<'_>) -> LogsResult<()> {
         let Some(admission) = &self.admission else { return Ok(()) };
         // The letters of a name may have either case, and rights know one form of it.
         let name;
         let want = match want {
-            Want::Log(wanted, log) => {
+            Intent::Log(wanted, log) => {
                 name = name_of(log)?;
-                Want::Log(wanted, &name)
+                Intent::Log(wanted, &name)
             }
-            Want::Store => Want::Store,
+            Intent::Store => Intent::Store,
         };
         match admission(caller, want) {
             true => Ok(()),
@@ -70,22 +71,22 @@ impl Guard {
     }
 
     /// Checks a caller that names a log by its name or its id.
-    pub(crate) fn check_log(&self, caller: NodeId, log: &str, wanted: Use) -> Answer<()> {
+    pub(crate) fn check_log(&self, caller: NodeId, log: &str, wanted: Use) -> LogsResult<()> {
         if self.admission.is_none() {
             return Ok(());
         }
         let name = self.logs.name_of(log).unwrap_or_else(|| log.to_owned());
-        self.check(caller, Want::Log(wanted, &name))
+        self.check(caller, Intent::Log(wanted, &name))
     }
 
     /// Checks a caller that names a log by its id. What it says about the name proves nothing.
-    pub(crate) fn check_id(&self, caller: NodeId, id: &str, wanted: Use) -> Answer<()> {
+    pub(crate) fn check_id(&self, caller: NodeId, id: &str, wanted: Use) -> LogsResult<()> {
         if self.admission.is_none() {
             return Ok(());
         }
         match self.logs.name_of(id) {
-            Some(name) => self.check(caller, Want::Log(wanted, &name)),
-            None => self.check(caller, Want::Store),
+            Some(name) => self.check(caller, Intent::Log(wanted, &name)),
+            None => self.check(caller, Intent::Store),
         }
     }
 }

@@ -11,7 +11,7 @@ use net_reconcile::Freeze;
 
 use crate::limits::{MAX_NOTES, MAX_NOTES_BYTES};
 use crate::names::{Change, NAMES, Names};
-use crate::protocol::Answer;
+use crate::protocol::LogsResult;
 use crate::{Log, Logs, LogsError, Manifest, Settings};
 
 /// The log of what operators command. It keeps all events, because its readers need all of them.
@@ -48,18 +48,22 @@ fn is_system(name: &str) -> bool {
 }
 
 /// Refuses to remove a system log, unless it has ended with a merge of two lists.
-pub(crate) fn check_removal(log: &Manifest, names: &Names) -> Answer<()> {
+pub(crate) fn check_removal(log: &Manifest, names: &Names) -> LogsResult<()> {
     let is_replaced = names.is_displaced(log);
     if is_system(&log.name) && !is_replaced { Err(denied("remove", &log.name)) } else { Ok(()) }
 }
 
 /// Refuses to drop events of a system log.
-pub(crate) fn check_trim(name: &str) -> Answer<()> {
+pub(crate) fn check_trim(name: &str) -> LogsResult<()> {
     if is_system(name) { Err(denied("trim", name)) } else { Ok(()) }
 }
 
 /// Refuses events that the readers of a system log would reject.
-pub(crate) fn check_events(name: &str, events: &[Bytes], check: Option<&EntryCheck>) -> Answer<()> {
+pub(crate) fn check_events(
+    name: &str,
+    events: &[Bytes],
+    check: Option<&EntryCheck>,
+) -> LogsResult<()> {
     let is_valid = match name {
         NAMES => events.iter().all(|event| serde_json::from_slice::<Change>(event).is_ok()),
         ADMIN_LOG | NOTES_LOG => check.is_none_or(|check| events.iter().all(&**check)),
@@ -82,7 +86,7 @@ pub(crate) fn settings_for(name: &str, settings: Settings) -> Settings {
 impl Logs {
     /// Refuses a client that wants to change a log which only nodes write: the list of names, or the history of
     /// a daemon.
-    pub(crate) fn check_client(&self, what: &str, id: &str) -> Answer<()> {
+    pub(crate) fn check_client(&self, what: &str, id: &str) -> LogsResult<()> {
         let home = self.registry.as_ref().and_then(|registry| registry.home());
         if home.is_some_and(|home| home.id.eq_ignore_ascii_case(id)) {
             return Err(denied(what, NAMES));

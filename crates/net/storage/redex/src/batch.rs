@@ -18,13 +18,13 @@ use net_wire::schema::{Bounded, Input, Wire, put_varint};
 
 use crate::limits::{MAX_LOG_BATCH_EVENTS, MAX_LOG_EVENT_BYTES};
 
-/// Identifies an append, so that one that is repeated is done once. Zeros stand for none.
+/// Identifies an append, so that a repeated append is done once. Zeros stand for none.
 pub(crate) type AppendId = [u8; 16];
 
 /// Numbers that a recovery leaves unused at least: more than any replica was behind.
 const GAP: u64 = 1_000_000;
 
-/// What is before the events.
+/// The header before the events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
     /// Sequence number of the first event.

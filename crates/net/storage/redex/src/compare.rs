@@ -12,9 +12,9 @@ use net_types::lock;
 use tokio::time::{Instant, timeout};
 
 use crate::names::{Listed, NAMES};
-use crate::protocol::{Answer, Hold};
+use crate::protocol::{HostReplica, LogsResult};
 use crate::registry::Registry;
-use crate::store::{Keeper, Store};
+use crate::store::{ReplicaHandle, Store};
 use crate::{Logs, LogsError, Manifest};
 
 /// Time that the list has to answer.
@@ -34,7 +34,7 @@ pub(crate) struct Mismatch {
 impl Mismatch {
     fn find(store: &Store, registry: &Registry) -> Self {
         let held = store.all();
-        let led = held.iter().filter(|held| held.running().is_ok_and(Keeper::leads));
+        let led = held.iter().filter(|held| held.running().is_ok_and(ReplicaHandle::leads));
         let names = registry.names();
         if names.closed.is_some() {
             return Self::default();
@@ -70,7 +70,7 @@ impl Comparison {
     }
 
     /// Fixes what can be fixed, and notes the rest for the node's health.
-    pub(crate) async fn look(&mut self, logs: &Logs, registry: &Registry) {
+    pub(crate) async fn reconcile(&mut self, logs: &Logs, registry: &Registry) {
         let Some(found) = logs.store().map(|store| Mismatch::find(&store, registry)) else {
             return;
         };
@@ -89,13 +89,13 @@ impl Comparison {
     }
 }
 
-async fn in_time(work: impl Future<Output = Answer<()>>) -> Answer<()> {
+async fn in_time(work: impl Future<Output = LogsResult<()>>) -> LogsResult<()> {
     let late = |_| Err(LogsError::Timeout("the list of logs does not answer".to_owned()));
     timeout(ASK_TIME, work).await.unwrap_or_else(late)
 }
 
 /// Fixes the mismatches of the logs with these ids. Returns the mismatches that need a person.
-async fn fix(logs: &Logs, registry: &Registry, ids: &BTreeSet<String>) -> Answer<Mismatch> {
+async fn fix(logs: &Logs, registry: &Registry, ids: &BTreeSet<String>) -> LogsResult<Mismatch> {
     in_time(logs.catch_up(registry, "read the list of logs")).await?;
     let store = logs.store().ok_or(LogsError::Stopping)?;
     let mut found = Mismatch::find(&store, registry);
@@ -104,7 +104,7 @@ async fn fix(logs: &Logs, registry: &Registry, ids: &BTreeSet<String>) -> Answer
     for manifest in found.missing.iter().filter_map(|log| log.manifest.as_deref().cloned()) {
         // With other replicas, the log may have begun a moment ago.
         let is_late = manifest.members.len() > 1;
-        if let Err(error) = store.hold(Hold { manifest, is_late }).await {
+        if let Err(error) = store.hold(HostReplica { manifest, is_late }).await {
             tracing::debug!(target: "net::logs", %error, "a replica is missing");
         }
     }

@@ -1,6 +1,7 @@
 //! Why something with a log failed. Nodes send these errors to each other.
 
 use net_node::{NameError, RpcError};
+use net_types::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -93,6 +94,9 @@ pub enum LogsError {
     /// The disk of the leader is full. Nothing was appended.
     #[error("the disk of the log's leader is full. Free space, or drop old events with `log trim`")]
     DiskFull,
+    /// The log's team has used its share of a node's disk, or of its logs. Nothing was appended or created.
+    #[error("{0}")]
+    ShareFull(String),
     /// A replica cannot read or write its files.
     #[error("{0}")]
     Storage(String),
@@ -128,8 +132,8 @@ impl LogsError {
 impl From<RpcError> for LogsError {
     fn from(error: RpcError) -> Self {
         match error {
-            RpcError::Timeout => Self::Timeout(error.to_string()),
-            _ => Self::Unreachable(error.to_string()),
+            RpcError::Timeout => Self::Timeout(error.explanation()),
+            _ => Self::Unreachable(error.explanation()),
         }
     }
 }
@@ -137,5 +141,32 @@ impl From<RpcError> for LogsError {
 impl From<NameError> for LogsError {
     fn from(error: NameError) -> Self {
         Self::Name(error.to_string())
+    }
+}
+
+impl From<LogsError> for Failure {
+    fn from(error: LogsError) -> Self {
+        if let LogsError::NotFound { name } = &error {
+            let message = format!("no log {name:?}. List logs with: net-mesh log ls");
+            return Self::new(Exit::NotFound, message);
+        }
+        let exit = match error {
+            LogsError::Name(_) | LogsError::Settings(_) | LogsError::TooLarge { .. } => Exit::Usage,
+            LogsError::NotFound { .. } => Exit::NotFound,
+            LogsError::Denied(_) => Exit::Denied,
+            LogsError::Exists { .. } | LogsError::Moved { .. } => Exit::Exists,
+            LogsError::Unreachable(_) | LogsError::Stopping => Exit::NotConnected,
+            LogsError::Timeout(_) | LogsError::Uncertain(_) | LogsError::UnderReplicated { .. } => {
+                Exit::Timeout
+            }
+            LogsError::TooFewNodes { .. }
+            | LogsError::NotLeader { .. }
+            | LogsError::Replaced { .. }
+            | LogsError::Lost { .. }
+            | LogsError::DiskFull
+            | LogsError::ShareFull(_)
+            | LogsError::Storage(_) => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
     }
 }

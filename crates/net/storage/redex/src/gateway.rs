@@ -7,12 +7,12 @@ use futures_util::future::BoxFuture;
 use net_node::{RpcFailure, RpcSender};
 
 use crate::names::NAMES;
-use crate::protocol::{Answer, Append, Follow, Page};
+use crate::protocol::{Append, Follow, LogsResult, Page};
 use crate::store::{Reader, Store};
 use crate::tail::Pages;
 use crate::{Appended, Logs};
 
-pub(crate) async fn append(store: &Store, logs: &Logs, append: Append) -> Answer<Appended> {
+pub(crate) async fn append(store: &Store, logs: &Logs, append: Append) -> LogsResult<Appended> {
     match append.is_routed {
         true => logs.append(append).await,
         false => append_here(store, logs, append).await,
@@ -20,17 +20,21 @@ pub(crate) async fn append(store: &Store, logs: &Logs, append: Append) -> Answer
 }
 
 /// Appends to a log that this node leads.
-pub(crate) async fn append_here(store: &Store, logs: &Logs, append: Append) -> Answer<Appended> {
+pub(crate) async fn append_here(
+    store: &Store,
+    logs: &Logs,
+    append: Append,
+) -> LogsResult<Appended> {
     let held = store.find(&append.log, &append.log_id)?;
-    let keeper = held.running()?;
-    if keeper.leads() && keeper.manifest().name == NAMES {
+    let handle = held.running()?;
+    if handle.leads() && handle.manifest().name == NAMES {
         check_closing(logs, &append.events).await?;
     }
-    keeper.append(append).await
+    handle.append(append).await
 }
 
 /// The future is boxed because the check itself asks the list of names.
-fn check_closing<'a>(logs: &'a Logs, events: &'a [Bytes]) -> BoxFuture<'a, Answer<()>> {
+fn check_closing<'a>(logs: &'a Logs, events: &'a [Bytes]) -> BoxFuture<'a, LogsResult<()>> {
     Box::pin(logs.check_closing(events))
 }
 
@@ -41,7 +45,7 @@ enum Source {
 }
 
 impl Source {
-    async fn next(&mut self, logs: &Logs, follow: &Follow) -> Answer<Option<Page>> {
+    async fn next(&mut self, logs: &Logs, follow: &Follow) -> LogsResult<Option<Page>> {
         match self {
             Self::Here(reader) => tokio::select! {
                 biased;
@@ -58,8 +62,8 @@ pub(crate) async fn follow(
     store: &Store,
     logs: &Logs,
     follow: Follow,
-    mut pages: RpcSender<Answer<Page>>,
-    check: impl Fn() -> Answer<()>,
+    mut pages: RpcSender<LogsResult<Page>>,
+    check: impl Fn() -> LogsResult<()>,
 ) -> Result<(), RpcFailure> {
     let source = match follow.is_routed {
         true => Ok(Source::Elsewhere(Box::new(Pages::new(logs.clone(), follow.clone())))),
@@ -80,7 +84,7 @@ pub(crate) async fn follow(
 }
 
 /// Reads a log that this node holds.
-pub(crate) async fn read(store: &Store, follow: &Follow) -> Answer<Reader> {
+pub(crate) async fn read(store: &Store, follow: &Follow) -> LogsResult<Reader> {
     let held = store.find(&follow.log, &follow.log_id)?;
     held.running()?.read(follow.from, follow.until).await
 }

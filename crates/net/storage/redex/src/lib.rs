@@ -55,7 +55,7 @@ mod store;
 mod tail;
 mod tend;
 
-pub use access::{Admission, Members, Use, Want};
+pub use access::{Admission, Intent, Members, Use};
 pub use admin::{ADMIN_LOG, Audit, Authority, EntryCheck, NOTES_LOG, ReadAuthority};
 pub use error::LogsError;
 pub use gate::Gate;
@@ -66,9 +66,9 @@ pub use name_store::{NameChanges, NameStore};
 pub use names::{Change as NameChange, Listed, NAMES as NAMES_LOG};
 pub use new_mesh::{claim_new_mesh, is_new_mesh, mark_new_mesh};
 pub use plan::{Plan, Presence, plan};
-pub use protocol::{Brief, Position, ReplicaReport, Report};
+pub use protocol::{LogSummary, Position, ReplicaReport, Report};
 pub use server::{Storage, StorageOptions};
-pub use store::{Led, has_older_logs};
+pub use store::{LedLog, has_older_logs};
 pub use tail::{Event, Tail};
 
 /// Everything that other nodes send and this crate decodes itself, for fuzzing: no input may panic.

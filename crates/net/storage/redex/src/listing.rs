@@ -10,13 +10,13 @@ use net_node::NodeId;
 
 use crate::logs::ASKED;
 use crate::names::{Listed, NAMES};
-use crate::protocol::{Answer, Brief, ReplicaReport};
+use crate::protocol::{LogSummary, LogsResult, ReplicaReport};
 use crate::{Logs, LogsError, Manifest};
 
 impl Logs {
     /// All logs of the mesh by name, and the nodes that do not answer. A log that only these nodes store has no
     /// events here. Fails if no majority confirms the list of names, since logs could be missing then.
-    pub async fn list(&self) -> Result<(Vec<Brief>, Vec<NodeId>), LogsError> {
+    pub async fn list(&self) -> Result<(Vec<LogSummary>, Vec<NodeId>), LogsError> {
         self.list_with(true).await
     }
 
@@ -28,11 +28,14 @@ impl Logs {
 
     /// The same as [`Logs::list`] without the confirmation: the logs that this node has heard of or can reach.
     /// For repairs while most nodes are away.
-    pub async fn list_known(&self) -> Result<(Vec<Brief>, Vec<NodeId>), LogsError> {
+    pub async fn list_known(&self) -> Result<(Vec<LogSummary>, Vec<NodeId>), LogsError> {
         self.list_with(false).await
     }
 
-    pub(crate) async fn list_with(&self, is_confirmed: bool) -> Answer<(Vec<Brief>, Vec<NodeId>)> {
+    pub(crate) async fn list_with(
+        &self,
+        is_confirmed: bool,
+    ) -> LogsResult<(Vec<LogSummary>, Vec<NodeId>)> {
         let registry = match self.door().await? {
             Ok(registry) => registry,
             Err(door) => {
@@ -50,13 +53,13 @@ impl Logs {
             logs.entry(id.clone()).or_insert_with(|| {
                 let members_away = members.iter().copied().map(NodeId);
                 silent.extend(members_away.filter(|node| !self.is_present(*node)));
-                Brief::unread(Manifest { name, id, members, ..Manifest::default() })
+                LogSummary::unread(Manifest { name, id, members, ..Manifest::default() })
             });
         }
         silent.sort();
         silent.dedup();
         // Two logs may have one name; both are shown. The list itself is not.
-        let mut logs: Vec<Brief> = logs.into_values().collect();
+        let mut logs: Vec<LogSummary> = logs.into_values().collect();
         logs.retain(|log| log.manifest.name != NAMES);
         if is_confirmed || registry.next() > 0 {
             let names = registry.names();
@@ -68,13 +71,13 @@ impl Logs {
 
     /// Asks all nodes for their replicas. Returns each log by its id, as the replica that knows most sees it,
     /// and the nodes that do not answer.
-    pub(crate) async fn gather(&self) -> (BTreeMap<String, Brief>, Vec<NodeId>) {
+    pub(crate) async fn gather(&self) -> (BTreeMap<String, LogSummary>, Vec<NodeId>) {
         let lists = iter(self.storage_nodes("")).map(|node| async move {
             let list = self.replicas_of(node).await;
             (node, list)
         });
         let lists: Vec<_> = lists.buffer_unordered(ASKED).collect().await;
-        let (mut logs, mut silent) = (BTreeMap::<String, Brief>::new(), Vec::new());
+        let (mut logs, mut silent) = (BTreeMap::<String, LogSummary>::new(), Vec::new());
         for (node, list) in lists {
             silent.extend(list.is_err().then_some(node));
             for log in list.unwrap_or_default() {
@@ -90,10 +93,11 @@ impl Logs {
         (logs, silent)
     }
 
-    async fn replicas_of(&self, node: NodeId) -> Answer<Vec<Brief>> {
+    async fn replicas_of(&self, node: NodeId) -> LogsResult<Vec<LogSummary>> {
         let (mut logs, mut after) = (Vec::new(), String::new());
         loop {
-            let page: Vec<(Brief, ReplicaReport)> = self.ask_replica(node, "list", &after).await?;
+            let page: Vec<(LogSummary, ReplicaReport)> =
+                self.ask_replica(node, "list", &after).await?;
             let Some((last, _)) = page.last() else { return Ok(logs) };
             after.clone_from(&last.manifest.name);
             logs.extend(page.into_iter().map(|(log, _)| log));

@@ -12,7 +12,7 @@ use crate::routing::ToLeader;
 use crate::tail::Tail;
 use crate::{Logs, LogsError, Position};
 
-/// Where appended events are.
+/// The position of appended events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Appended {
     /// Sequence number of the first one.

@@ -23,9 +23,11 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::names::{Change, NAMES};
-use crate::protocol::{Answer, Command, HOLD, JOIN, LOGS, Look, ReplicaReport, Report, STORAGE};
+use crate::protocol::{
+    Command, HOLD, Inspect, JOIN, LOGS, LogsResult, ReplicaReport, Report, STORAGE,
+};
 use crate::registry::Registry;
-use crate::routing::{Known, Patience, Seen, ToLeader};
+use crate::routing::{Known, Retry, Seen, ToLeader};
 use crate::store::{Store, id_bytes};
 use crate::{Audit, Gate, Log, LogsError, Members, ReadAuthority, Settings, StorageOptions, admin};
 
@@ -61,6 +63,8 @@ pub struct Logs {
     pub(crate) authority: Option<ReadAuthority>,
     /// See [`StorageOptions::audit`].
     pub(crate) audit: Option<Audit>,
+    /// The team that new logs count for.
+    team: Option<Arc<str>>,
     /// Nodes of those that were waited for in vain.
     absent: Arc<Mutex<BTreeSet<NodeId>>>,
     /// When the node began to hear of others.
@@ -79,8 +83,8 @@ pub(crate) async fn ask<Q: Serialize, A: DeserializeOwned>(
     client: &Client,
     method: &str,
     request: &Q,
-) -> Answer<A> {
-    let answer: Result<Answer<A>, RpcError> = client.call(method, request).await;
+) -> LogsResult<A> {
+    let answer: Result<LogsResult<A>, RpcError> = client.call(method, request).await;
     answer?
 }
 
@@ -97,6 +101,7 @@ impl Logs {
             reconciler: Reconciler::default(),
             authority: None,
             audit: None,
+            team: None,
             absent: Arc::default(),
             started: Instant::now(),
             turns: Arc::new(Semaphore::new(MAX_APPENDING)),
@@ -142,7 +147,7 @@ impl Logs {
     }
 
     /// The list of names of this node, for commands that a cluster's store does not need.
-    pub(crate) fn own_list(&self) -> Answer<&Arc<Registry>> {
+    pub(crate) fn own_list(&self) -> LogsResult<&Arc<Registry>> {
         let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
         if registry.has_store() {
             let text = "the store of this cluster has the list of logs";
@@ -195,8 +200,15 @@ impl Logs {
     }
 
     /// Waits for so long until a log takes an event, elections included, instead of 15 s.
-    pub fn patience(self, patience: Duration) -> Self {
+    pub fn with_timeout(self, patience: Duration) -> Self {
         Self { patience, ..self }
+    }
+
+    /// The same logs; new ones count for a team's share of the disks. Only a node that stores logs names the
+    /// team: for other nodes, the node that they ask finds it.
+    #[must_use]
+    pub fn for_team(&self, team: Option<&str>) -> Self {
+        Self { team: team.map(Arc::from), ..self.clone() }
     }
 
     /// Asks the node that is asked about everything, which may have to wait itself.
@@ -205,7 +217,7 @@ impl Logs {
         gate: &Gate,
         method: &str,
         request: &Q,
-    ) -> Answer<A> {
+    ) -> LogsResult<A> {
         let node = gate.node();
         // It has the usual patience with others, and then says what is wrong.
         let client = self.client(node).deadline(self.patience.max(PATIENCE) + ANSWER_TIME);
@@ -220,7 +232,7 @@ impl Logs {
         gate: &Gate,
         method: &str,
         request: &Q,
-    ) -> Answer<A> {
+    ) -> LogsResult<A> {
         let node = gate.node();
         match self.ask_gate(gate, method, request).await {
             Err(LogsError::Unreachable(_)) if gate.node() != node => {
@@ -240,7 +252,7 @@ impl Logs {
         peer: NodeId,
         method: &str,
         request: &Q,
-    ) -> Answer<A> {
+    ) -> LogsResult<A> {
         let client = self.client(peer);
         let answer = self.node.while_alive(peer, ask(&client, method, request)).await;
         answer
@@ -266,14 +278,14 @@ impl Logs {
     }
 
     /// The list of names if this node follows one itself, or else a node that does.
-    pub(crate) async fn door(&self) -> Answer<Result<&Arc<Registry>, Gate>> {
+    pub(crate) async fn door(&self) -> LogsResult<Result<&Arc<Registry>, Gate>> {
         if let Some(gate) = &self.gate {
             return Ok(Err(gate.clone()));
         }
         if let Some(registry) = &self.registry {
             return Ok(Ok(registry));
         }
-        let mut patience = Patience::new(SEARCH_TIME);
+        let mut patience = Retry::new(SEARCH_TIME);
         loop {
             // While two lists are not merged, the list of this machine counts.
             let (nodes, machine) =
@@ -299,7 +311,7 @@ impl Logs {
     }
 
     /// The id of the log that has a name, or that is named by its id.
-    pub(crate) async fn resolve(&self, name: &str) -> Answer<String> {
+    pub(crate) async fn resolve(&self, name: &str) -> LogsResult<String> {
         let registry = match self.door().await? {
             Ok(registry) => registry,
             Err(door) => return self.learn(&door, "find", &name).await,
@@ -312,7 +324,7 @@ impl Logs {
         }
         match self.named(registry, name).await {
             Err(LogsError::NotFound { .. }) if id_bytes(name).is_some() => {
-                let wanted = Look { log: name.to_owned(), log_id: name.to_owned() };
+                let wanted = Inspect { log: name.to_owned(), log_id: name.to_owned() };
                 Ok(self.search(&wanted).await?.0.manifest.id)
             }
             id => id,
@@ -403,10 +415,10 @@ impl Logs {
         }
         let id = self.resolve(&name).await?;
         let (mut log, _) = self.see(&name, &id).await?;
-        let wanted = Look { log: name, log_id: id };
-        let look = |member: NodeId| self.look(member, &wanted);
+        let wanted = Inspect { log: name, log_id: id };
+        let inspect = |member: NodeId| self.inspect(member, &wanted);
         let answers: Vec<_> =
-            iter(log.manifest.members()).map(look).buffered(ASKED).collect().await;
+            iter(log.manifest.members()).map(inspect).buffered(ASKED).collect().await;
         let mut replicas = Vec::new();
         for (member, answer) in log.manifest.clone().members().zip(answers) {
             let fault = match answer {
@@ -425,7 +437,7 @@ impl Logs {
         Ok(Report { log, replicas })
     }
 
-    pub(crate) async fn look(&self, node: NodeId, wanted: &Look) -> Answer<Option<Seen>> {
+    pub(crate) async fn inspect(&self, node: NodeId, wanted: &Inspect) -> LogsResult<Option<Seen>> {
         if !self.is_present(node) {
             return Err(LogsError::Unreachable(format!("node {node} does not answer")));
         }
@@ -433,7 +445,7 @@ impl Logs {
     }
 
     /// Does what another node was asked for.
-    pub(crate) async fn command(&self, command: Command) -> Answer<u64> {
+    pub(crate) async fn command(&self, command: Command) -> LogsResult<u64> {
         match command {
             Command::Create { log, settings } => self.create(&log, settings).await.map(|_| 0),
             Command::Remove { log } => self.remove(&log).await.map(|left| left as u64),

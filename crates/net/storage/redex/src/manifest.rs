@@ -69,7 +69,7 @@ impl Settings {
     }
 }
 
-/// What a log is.
+/// The definition of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// Version of this form.
@@ -89,6 +89,9 @@ pub struct Manifest {
     /// The id of the list of names in which it was created.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub list: String,
+    /// The team that created it, whose share of each replica's disk it uses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
     /// Nodes that are to keep the log once there are so many, if it began with fewer.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wanted: usize,

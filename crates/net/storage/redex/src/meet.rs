@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::logs::{ASKED, ask};
 use crate::names::NAMES;
-use crate::protocol::{Answer, Followed, LIST, STORAGE};
+use crate::protocol::{Followed, LIST, LogsResult, STORAGE};
 use crate::registry::{Home, NO_LIST, Registry};
 use crate::store::Store;
 use crate::{Logs, Manifest};
@@ -36,7 +36,7 @@ const ALIVE_TIME: Duration = Duration::from_secs(4);
 const MAX_NAMED: usize = 3;
 
 /// The task that asks other nodes for their lists.
-pub(crate) struct Meeting {
+pub(crate) struct ListExchange {
     logs: Logs,
     registry: Arc<Registry>,
     /// When each node is asked next.
@@ -48,13 +48,13 @@ pub(crate) struct Meeting {
 
 impl Logs {
     /// Asks a node which list it follows.
-    pub(crate) async fn list_of_node(&self, node: NodeId) -> Answer<Option<Followed>> {
+    pub(crate) async fn list_of_node(&self, node: NodeId) -> LogsResult<Option<Followed>> {
         ask(&self.node.client(STORAGE).at(node).deadline(ANSWER_TIME), LIST, &()).await
     }
 
     /// Has a node without a list follow the list of a log that it is asked to hold. Otherwise its replica
     /// could not be opened if the sender, the only node that knows the list so far, failed next.
-    pub(crate) async fn follow_list_of(&self, sender: NodeId, log: &Manifest) -> Answer<()> {
+    pub(crate) async fn follow_list_of(&self, sender: NodeId, log: &Manifest) -> LogsResult<()> {
         let is_waiting = |it: &&Arc<Registry>| !it.has_store() && it.home().is_none();
         let Some(registry) = self.registry.as_ref().filter(is_waiting) else { return Ok(()) };
         // A sender that is just beginning the list follows none yet.
@@ -101,7 +101,7 @@ pub(crate) fn describe_others(registry: &Registry) -> Option<String> {
     ))
 }
 
-impl Meeting {
+impl ListExchange {
     pub(crate) fn new(logs: Logs, registry: Arc<Registry>) -> Self {
         let check_at = Instant::now() + CHECK_TIME;
         Self { logs, registry, due: BTreeMap::new(), list: None, check_at }
@@ -118,7 +118,7 @@ impl Meeting {
         }
     }
 
-    async fn round(&mut self) -> Answer<()> {
+    async fn round(&mut self) -> LogsResult<()> {
         let answers = self.ask().await;
         let own = self.registry.home();
         let held = |home: &Home| Some(self.logs.store()?.look_up(NAMES, &home.id)?.manifest());

@@ -12,7 +12,7 @@ use net_types::lock;
 
 use crate::admin::{ADMIN_LOG, Authority, HISTORIES};
 use crate::names::{Change, Listed, Names};
-use crate::protocol::{Answer, Followed, Takeover};
+use crate::protocol::{Followed, LogsResult, Takeover};
 use crate::registry::{Registry, encode, merging};
 use crate::{Logs, LogsError};
 
@@ -22,7 +22,7 @@ fn refused(text: &str) -> LogsError {
     LogsError::Settings(format!("cannot {WHAT}: {text}"))
 }
 
-fn check_freeze(authority: &Authority, mesh: &str) -> Answer<()> {
+fn check_freeze(authority: &Authority, mesh: &str) -> LogsResult<()> {
     let Some(freeze) = &authority.freeze else { return Ok(()) };
     Err(LogsError::Denied(format!(
         "cannot {WHAT}: {mesh}, {freeze}. End that with `net-mesh ice thaw`"
@@ -72,7 +72,7 @@ impl Logs {
     }
 
     /// What operators have commanded in this node's list until now. Fails if the node cannot tell.
-    async fn authority(&self, registry: &Registry) -> Answer<Authority> {
+    async fn authority(&self, registry: &Registry) -> LogsResult<Authority> {
         let has_log = registry.names().get(ADMIN_LOG).is_some();
         let Some(read) = self.authority.as_ref().filter(|_| has_log) else {
             return Ok(Authority::default());
@@ -84,7 +84,7 @@ impl Logs {
 
     /// Fails unless this node's list may end in favour of the list `into`. A list that stood in for that list
     /// may have its operators too, and returns to it unless it `loses_admin`.
-    async fn check_end(&self, into: &str, loses_admin: bool) -> Answer<()> {
+    async fn check_end(&self, into: &str, loses_admin: bool) -> LogsResult<()> {
         let registry = self.own_list()?;
         let authority = self.authority(registry).await?;
         check_freeze(&authority, "here")?;
@@ -101,7 +101,7 @@ impl Logs {
     }
 
     /// Checks events for the list of names on its leader.
-    pub(crate) async fn check_closing(&self, events: &[Bytes]) -> Answer<()> {
+    pub(crate) async fn check_closing(&self, events: &[Bytes]) -> LogsResult<()> {
         for event in events {
             if let Ok(Change::Closed { into: Some(into) }) = serde_json::from_slice(event) {
                 self.catch_up(self.own_list()?, WHAT).await?;
@@ -117,7 +117,7 @@ impl Logs {
         registry: &Registry,
         (node, theirs): (NodeId, &Followed),
         is_trial: bool,
-    ) -> Answer<Vec<String>> {
+    ) -> LogsResult<Vec<String>> {
         let takeover = {
             let names = registry.names();
             let own = registry.home().map(|home| home.id);
@@ -140,7 +140,7 @@ impl Logs {
         &self,
         caller: NodeId,
         takeover: Takeover,
-    ) -> Answer<Vec<String>> {
+    ) -> LogsResult<Vec<String>> {
         let Takeover { into, lists, logs, is_trial } = takeover;
         let registry = self.own_list()?;
         if registry.found().await?.id != into || lists.contains(&into) {
@@ -169,7 +169,7 @@ impl Logs {
     }
 
     /// Finishes a merge that has begun, or begins one if this list has no logs and another list is better.
-    pub(crate) async fn continue_merge(&self, registry: &Registry) -> Answer<()> {
+    pub(crate) async fn continue_merge(&self, registry: &Registry) -> LogsResult<()> {
         let others = lock(&registry.others).clone();
         let (own, next, closed, is_empty) = {
             let names = registry.names();

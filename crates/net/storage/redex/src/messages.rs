@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::protocol::{
-    Append, Brief, Command, Entries, Follow, Followed, FoundEntries, Greeting, Hold, Look, Page,
-    Position, ReplicaReport, Report, Takeover, Trim,
+    Append, Command, Entries, Follow, Followed, FoundEntries, Greeting, HostReplica, Inspect,
+    LogSummary, Page, Position, ReplicaReport, Report, Takeover, Trim,
 };
 use crate::{LogsError, Manifest};
 
@@ -28,9 +28,9 @@ fn messages_keep_their_form() {
     let replica = r#"{"node":1,"role":"leader","next":4,"bytes":5,"fault":null}"#;
     pinned! {
         Manifest: &manifest;
-        Hold: &format!(r#"{{"manifest":{manifest},"is_late":true}}"#);
+        HostReplica: &format!(r#"{{"manifest":{manifest},"is_late":true}}"#);
         Append: r#"{"log":"a","log_id":"x","age_ms":0,"id":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16],"events":[[1],[]],"at":null,"is_routed":true}"#;
-        Look: r#"{"log":"a"}"#;
+        Inspect: r#"{"log":"a"}"#;
         Trim: r#"{"log":"a","before":5}"#;
         Follow: r#"{"log":"a","log_id":"x","from":{"Event":5},"until":9,"is_routed":false}"#;
         Position: r#""Start""#;
@@ -48,7 +48,7 @@ fn messages_keep_their_form() {
         ReplicaReport: r#"{"node":1,"role":"leader","next":4,"bytes":5,"fault":null,"generation":6,"last_term":7}"#;
         Followed: r#"{"home":{"id":"x","members":[1],"version":[0,1,2]},"logs":3,"merged":["y"]}"#;
         Takeover: r#"{"into":"x","lists":["y"],"logs":[{"name":"a","id":"z","members":[1],"epoch":[0,1,2]}],"is_trial":false}"#;
-        Brief: &brief;
+        LogSummary: &brief;
         ReplicaReport: replica;
         Report: &format!(r#"{{"log":{brief},"replicas":[{replica}]}}"#);
         LogsError: r#"{"Name":"a"}"#;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use net_node::{NodeId, sort_by_rank};
 
-/// What is known of a node that stores something.
+/// The known state of a storage node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// It is there, and meant to stay.

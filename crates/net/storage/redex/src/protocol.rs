@@ -30,7 +30,7 @@ pub(crate) const REPLICATE: &str = "replicate";
 pub(crate) const GREET: &str = "greet";
 
 /// An answer.
-pub(crate) type Answer<T> = Result<T, LogsError>;
+pub(crate) type LogsResult<T> = Result<T, LogsError>;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -83,7 +83,7 @@ pub(crate) struct Takeover {
 
 /// Have a replica of a log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Hold {
+pub(crate) struct HostReplica {
     pub(crate) manifest: Manifest,
     /// Whether the log has events already, which this replica must get before it votes.
     pub(crate) is_late: bool,
@@ -120,7 +120,7 @@ pub enum Position {
 
 /// Say how a log is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Look {
+pub(crate) struct Inspect {
     pub(crate) log: String,
     /// The id of the log, if it is known.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -168,7 +168,7 @@ pub(crate) struct Entries {
     pub(crate) until: u64,
 }
 
-/// Those of them that the node has. More may follow.
+/// The requested entries that the node has. More may follow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FoundEntries {
     /// Node id of the log's leader, if the node knows one.
@@ -203,7 +203,7 @@ pub(crate) struct Recover {
 
 /// A log in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Brief {
+pub struct LogSummary {
     /// See [`Manifest`].
     pub manifest: Manifest,
     /// Node id of the leader, if one is known.
@@ -222,7 +222,7 @@ pub struct Brief {
     pub is_nameless: bool,
 }
 
-impl Brief {
+impl LogSummary {
     /// A log of which no events can be read here.
     pub(crate) fn unread(manifest: Manifest) -> Self {
         Self { manifest, leader: None, term: 0, first: 0, next: 0, events: 0, is_nameless: false }
@@ -234,7 +234,7 @@ impl Brief {
     }
 }
 
-/// How a replica is.
+/// A replica's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// Its node id.
@@ -268,11 +268,11 @@ impl ReplicaReport {
     }
 }
 
-/// How a log is.
+/// A log's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The log as its leader knows it, or the replica that knows most.
-    pub log: Brief,
+    pub log: LogSummary,
     /// All replicas.
     pub replicas: Vec<ReplicaReport>,
 }

@@ -7,9 +7,9 @@ use net_node::NodeId;
 
 use crate::logs::ASKED;
 use crate::names::{Change, Listed, NAMES};
-use crate::protocol::{Answer, LIST, Recover};
+use crate::protocol::{LIST, LogsResult, Recover};
 use crate::registry::{Home, Registry};
-use crate::{Brief, Log, Logs, LogsError};
+use crate::{Log, LogSummary, Logs, LogsError};
 
 const WRITE: &str = "write the list of logs";
 
@@ -17,7 +17,7 @@ impl Logs {
     /// Begins the list of names of a new mesh. If `is_forced`, begins a new list for the reachable nodes of a
     /// list of which no replica can be reached, and enters their logs. Nodes that return keep the old list.
     /// Returns the logs whose names were taken by older logs; they can be read by their ids.
-    pub async fn init(&self, is_forced: bool) -> Result<Vec<Brief>, LogsError> {
+    pub async fn init(&self, is_forced: bool) -> Result<Vec<LogSummary>, LogsError> {
         if let Some(gate) = &self.gate {
             return self.ask_gate(gate, "init", &is_forced).await;
         }
@@ -53,12 +53,12 @@ impl Logs {
         }
         let names = registry.names();
         logs.retain(|log| !names.has(&log.manifest.id));
-        Ok(logs.into_iter().map(|log| Brief { is_nameless: true, ..log }).collect())
+        Ok(logs.into_iter().map(|log| LogSummary { is_nameless: true, ..log }).collect())
     }
 
     /// Follows a list that a person has just begun in place of this node's list, if that is out of reach here
     /// too.
-    pub(crate) async fn replace_list(&self, new: Home) -> Answer<()> {
+    pub(crate) async fn replace_list(&self, new: Home) -> LogsResult<()> {
         let registry = self.own_list()?;
         let Some(home) = registry.home().filter(|home| home.id == new.replaces) else {
             return Ok(());
@@ -68,12 +68,12 @@ impl Logs {
     }
 
     /// Gives logs their names, as far as these are free.
-    pub(crate) async fn enter(&self, registry: &Registry, logs: Vec<Listed>) -> Answer<()> {
+    pub(crate) async fn enter(&self, registry: &Registry, logs: Vec<Listed>) -> LogsResult<()> {
         self.decide(registry, WRITE, &Change::Merged { lists: Vec::new(), logs }).await
     }
 
     /// Fails unless all other nodes say that they follow no list.
-    async fn check_unlisted(&self) -> Answer<()> {
+    async fn check_unlisted(&self) -> LogsResult<()> {
         let mut nodes = self.all_providers(LIST);
         nodes.retain(|node| *node != self.node.node_id());
         let answers = join_all(nodes.iter().map(|node| self.list_of_node(*node))).await;
@@ -88,7 +88,7 @@ impl Logs {
     }
 
     /// Fails unless a list is lost, and people want another one.
-    async fn check_lost(&self, home: &Home, is_forced: bool) -> Answer<()> {
+    async fn check_lost(&self, home: &Home, is_forced: bool) -> LogsResult<()> {
         let is_left = match self.find(NAMES, &home.id).await {
             Ok(_) => self.gather().await.0.contains_key(&home.id),
             Err(LogsError::NotFound { .. }) => false,
@@ -110,7 +110,7 @@ impl Logs {
     /// Has a log continue with what one node has, because too few of its replicas are left. Events that only
     /// others have are lost; replicas that come back are kept aside there. Refused while the replicas can elect
     /// a leader. Returns once the log takes events.
-    pub async fn recover(&self, name: &str, from: NodeId) -> Answer<()> {
+    pub async fn recover(&self, name: &str, from: NodeId) -> LogsResult<()> {
         if let Some(gate) = &self.gate {
             let recover = Recover { log: name.to_owned(), from: from.0 };
             return self.ask_gate(gate, "recover", &recover).await;
@@ -139,10 +139,10 @@ impl Logs {
 }
 
 /// Of the logs that nodes hold, those that belong into a list, the oldest first.
-fn to_list(logs: impl Iterator<Item = Brief>) -> Vec<Brief> {
-    let is_used = |log: &Brief| log.term > 0 || log.next > 0 || log.leader.is_some();
-    let belongs = |log: &Brief| log.manifest.name != NAMES && !log.manifest.has_ended();
-    let mut logs: Vec<Brief> = logs.filter(is_used).filter(belongs).collect();
+fn to_list(logs: impl Iterator<Item = LogSummary>) -> Vec<LogSummary> {
+    let is_used = |log: &LogSummary| log.term > 0 || log.next > 0 || log.leader.is_some();
+    let belongs = |log: &LogSummary| log.manifest.name != NAMES && !log.manifest.has_ended();
+    let mut logs: Vec<LogSummary> = logs.filter(is_used).filter(belongs).collect();
     logs.sort_by_key(|log| log.manifest.created_ms);
     logs
 }

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use crate::compare::Mismatch;
 use crate::logs::SEARCH_TIME;
 use crate::names::{Change, NAMES, Names};
-use crate::protocol::{Answer, Follow, Followed, Look};
+use crate::protocol::{Follow, Followed, Inspect, LogsResult};
 use crate::store::{Store, apart, read_or_report, write_whole};
 use crate::{Event, Log, Logs, LogsError, Manifest, NameChanges, NameStore};
 
@@ -143,7 +143,7 @@ impl Registry {
     }
 
     /// The list that the node follows, once it knows one. A node that has just started asks others for it.
-    pub(crate) async fn found(&self) -> Answer<Home> {
+    pub(crate) async fn found(&self) -> LogsResult<Home> {
         let mut home = self.home.subscribe();
         let found = timeout(SEARCH_TIME, home.wait_for(Option::is_some)).await;
         let found = found.ok().and_then(Result::ok).and_then(|home| home.clone());
@@ -160,7 +160,7 @@ impl Registry {
     }
 
     /// Follows another list from now on, or the same one with newer replicas.
-    pub(crate) async fn settle(&self, home: Home) -> Answer<()> {
+    pub(crate) async fn settle(&self, home: Home) -> LogsResult<()> {
         let _turn = self.settling.lock().await;
         let old = self.home().filter(|old| old.id == home.id);
         if old.as_ref().is_some_and(|old| old.version >= home.version) {
@@ -179,7 +179,7 @@ impl Registry {
     }
 
     /// Writes the file that names the list.
-    pub(crate) async fn write(&self, home: &Home) -> Answer<()> {
+    pub(crate) async fn write(&self, home: &Home) -> LogsResult<()> {
         let (file, bytes) = (self.file.clone(), encode(home)?);
         apart(move || {
             let fail = |e| LogsError::Storage(format!("cannot write {}: {e}", file.display()));
@@ -190,7 +190,7 @@ impl Registry {
 
     /// Reads the list as it grows, until the node follows another one. The names stay while no replica can be
     /// reached.
-    async fn follow(&self, logs: &Logs, id: &str) -> Answer<()> {
+    async fn follow(&self, logs: &Logs, id: &str) -> LogsResult<()> {
         let mut home = self.home.subscribe();
         let next = *self.next.borrow();
         let mut events = Log::new(logs.clone(), NAMES.to_owned(), id.to_owned()).follow(next);
@@ -235,7 +235,7 @@ impl Registry {
     }
 
     /// Takes everything that a store has decided until now.
-    async fn refresh(&self, store: &dyn NameStore) -> Answer<()> {
+    async fn refresh(&self, store: &dyn NameStore) -> LogsResult<()> {
         let known = *self.next.borrow();
         self.take(store.changes(known, false).await?);
         Ok(())
@@ -265,7 +265,7 @@ impl Registry {
     }
 
     /// Has a store decide, and takes its answer.
-    async fn decide_in(&self, store: &dyn NameStore, change: &Change) -> Answer<()> {
+    async fn decide_in(&self, store: &dyn NameStore, change: &Change) -> LogsResult<()> {
         match change {
             Change::Created(log) => store.add(log.clone()).await?,
             Change::Removed { id } => {
@@ -317,7 +317,7 @@ impl Registry {
     }
 
     /// Waits until this node has read a list up to an event.
-    async fn reach(&self, list: &str, next: u64) -> Answer<()> {
+    async fn reach(&self, list: &str, next: u64) -> LogsResult<()> {
         let mut reached = self.next.subscribe();
         let is_over = |reached: &u64| *reached >= next || !self.follows(list);
         let is_reached = timeout(APPLY_TIME, reached.wait_for(is_over)).await.is_ok();
@@ -345,7 +345,7 @@ impl Logs {
 
     /// The list as a log. Those who wait for a name are to hear soon that it cannot be asked.
     pub(crate) fn list_log(&self, home: &Home) -> Log {
-        let logs = self.clone().patience(self.patience.min(ASK_TIME));
+        let logs = self.clone().with_timeout(self.patience.min(ASK_TIME));
         Log::new(logs, NAMES.to_owned(), home.id.clone())
     }
 
@@ -363,7 +363,7 @@ impl Logs {
     }
 
     /// Reads all that a majority has decided until now.
-    pub(crate) async fn catch_up(&self, registry: &Registry, what: &str) -> Answer<()> {
+    pub(crate) async fn catch_up(&self, registry: &Registry, what: &str) -> LogsResult<()> {
         if let Some(store) = &registry.store {
             let done = registry.refresh(&**store).await;
             return done.map_err(|error| LogsError::Unreachable(format!("cannot {what}: {error}")));
@@ -375,13 +375,13 @@ impl Logs {
     }
 
     /// The id of the log that has a name, as a majority decided.
-    pub(crate) async fn named(&self, registry: &Registry, name: &str) -> Answer<String> {
+    pub(crate) async fn named(&self, registry: &Registry, name: &str) -> LogsResult<String> {
         let known = || registry.names().get(name).map(|log| log.id.clone());
         if let Some(id) = known() {
             return Ok(id);
         }
         let what = format!("tell whether there is a log {name:?}");
-        let wanted = Look { log: name.to_owned(), log_id: String::new() };
+        let wanted = Inspect { log: name.to_owned(), log_id: String::new() };
         let Err(error) = self.catch_up(registry, &what).await else {
             // The list that takes these logs may have the name.
             let is_closed = registry.names().closed.is_some();
@@ -418,7 +418,7 @@ impl Logs {
     }
 
     /// Writes the list as a whole if most events say nothing new, and drops them. For the leader of the list.
-    pub(crate) async fn shorten(&self, registry: &Registry) -> Answer<()> {
+    pub(crate) async fn shorten(&self, registry: &Registry) -> LogsResult<()> {
         let Some(home) = registry.home() else { return Ok(()) };
         let (next, all, lists) = {
             let names = registry.names();
@@ -443,7 +443,7 @@ impl Logs {
         registry: &Registry,
         what: &str,
         change: &Change,
-    ) -> Answer<()> {
+    ) -> LogsResult<()> {
         if let Some(store) = &registry.store {
             let done = registry.decide_in(&**store, change).await;
             return done.map_err(|error| LogsError::Unreachable(format!("cannot {what}: {error}")));
@@ -457,7 +457,7 @@ impl Logs {
     }
 }
 
-pub(crate) fn encode(value: &impl Serialize) -> Answer<Vec<u8>> {
+pub(crate) fn encode(value: &impl Serialize) -> LogsResult<Vec<u8>> {
     serde_json::to_vec(value).map_err(|error| LogsError::Storage(error.to_string()))
 }
 

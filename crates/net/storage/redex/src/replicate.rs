@@ -9,12 +9,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use net_node::{MeshNode, NodeId};
-use net_reconcile::{Begun, Conditions, Reconciler, Service};
+use net_reconcile::{ActionGuard, Conditions, Reconciler, Service};
 use tokio::time::Instant;
 
 use crate::plan::{Plan, Presence, plan};
 use crate::protocol::JOIN;
-use crate::store::{Held, Keeper, Store};
+use crate::store::{Held, ReplicaHandle, Store};
 use crate::{Logs, Manifest, Storage, StorageOptions};
 
 /// Time after which a machine that is gone is named. One that starts again is back by then.
@@ -31,7 +31,7 @@ struct Moving {
     log: String,
     since: Instant,
     /// The action, if this node has begun it.
-    begun: Option<Begun>,
+    begun: Option<ActionGuard>,
 }
 
 /// Moves replicas and leaders between nodes.
@@ -46,14 +46,14 @@ pub(crate) struct Replication {
     /// Nodes that could not take a log, and when.
     unable: BTreeMap<NodeId, Instant>,
     /// Giving the leadership to others.
-    leaving: Option<Begun>,
+    leaving: Option<ActionGuard>,
     /// When the mesh was frozen and something was to move.
     frozen: Option<Instant>,
 }
 
-fn leads(held: &Arc<Held>) -> Option<&Keeper> {
+fn leads(held: &Arc<Held>) -> Option<&ReplicaHandle> {
     match &**held {
-        Held::Running(keeper) if keeper.leads() => Some(keeper),
+        Held::Running(handle) if handle.leads() => Some(handle),
         Held::Running(_) | Held::Damaged(..) | Held::Moved(..) => None,
     }
 }
@@ -82,7 +82,7 @@ impl Replication {
     }
 
     /// Looks at the logs of this node, and begins what is due.
-    pub(crate) fn look(&mut self, held: &[Arc<Held>]) {
+    pub(crate) fn reconcile(&mut self, held: &[Arc<Held>]) {
         let conditions = self.reconciler.conditions();
         self.hand_over(held, &conditions);
         self.replicate(held, &conditions);
@@ -147,7 +147,8 @@ impl Replication {
     /// over is asked again at the next look.
     fn hand_over(&mut self, held: &[Arc<Held>], conditions: &Arc<Conditions>) {
         let is_due = conditions.is_in_maintenance(self.logs.node.node_id());
-        let led: Vec<&Keeper> = held.iter().filter_map(leads).filter(|it| it.is_shared()).collect();
+        let led: Vec<&ReplicaHandle> =
+            held.iter().filter_map(leads).filter(|it| it.is_shared()).collect();
         if !is_due || led.is_empty() {
             if let Some(begun) = self.leaving.take() {
                 begun.end(Ok(()));
@@ -173,16 +174,16 @@ impl Replication {
         }
         let conditions = conditions.clone();
         let may_lead = Arc::new(move |node| !conditions.is_in_maintenance(node));
-        led.iter().for_each(|keeper| keeper.hand_over(may_lead.clone()));
+        led.iter().for_each(|handle| handle.hand_over(may_lead.clone()));
     }
 
     /// Notes which log is changing its replicas. Returns whether that takes too long.
-    fn is_stuck(&mut self, led: &[&Keeper], changing: Option<&Manifest>) -> bool {
+    fn is_stuck(&mut self, led: &[&ReplicaHandle], changing: Option<&Manifest>) -> bool {
         let now = Instant::now();
         let known = self.moving.take();
         let Some(manifest) = changing else {
             if let Some(Moving { log, begun: Some(begun), .. }) = known {
-                let still_leads = led.iter().any(|keeper| keeper.manifest().id == log);
+                let still_leads = led.iter().any(|handle| handle.manifest().id == log);
                 let other = || "another node leads the log now, and continues".to_owned();
                 begun.end(still_leads.then_some(()).ok_or_else(other));
             }
@@ -236,47 +237,47 @@ impl Replication {
                 }
             });
         }
-        let led: Vec<&Keeper> = held.iter().filter_map(leads).collect();
-        let decide = |keeper: &Keeper| {
-            let manifest = keeper.manifest();
+        let led: Vec<&ReplicaHandle> = held.iter().filter_map(leads).collect();
+        let decide = |handle: &ReplicaHandle| {
+            let manifest = handle.manifest();
             let members: Vec<NodeId> = manifest.members.iter().copied().map(NodeId).collect();
             let plan =
                 plan(manifest.name.as_bytes(), &members, manifest.wanted(), &nodes, patience);
             (members, plan)
         };
-        let is_changing = |keeper: &&&Keeper| keeper.manifest().is_changing();
+        let is_changing = |handle: &&&ReplicaHandle| handle.manifest().is_changing();
         let changing = led.iter().find(is_changing);
-        let is_stuck = self.is_stuck(&led, changing.map(|keeper| keeper.manifest()).as_deref());
-        if let Some(keeper) = changing {
+        let is_stuck = self.is_stuck(&led, changing.map(|handle| handle.manifest()).as_deref());
+        if let Some(handle) = changing {
             // A node that was to join may be gone itself, or the one that it replaces is back.
-            let (members, plan) = decide(keeper);
-            return keeper.change(match plan {
+            let (members, plan) = decide(handle);
+            return handle.change(match plan {
                 Plan::Move(to) if !is_stuck => to,
                 Plan::Move(_) | Plan::Keep | Plan::Wait => members,
             });
         }
-        for keeper in led {
-            if let (_, Plan::Move(to)) = decide(keeper) {
-                let reason = self.reason(&keeper.manifest(), &nodes);
-                return self.begin(keeper, to, &reason);
+        for handle in led {
+            if let (_, Plan::Move(to)) = decide(handle) {
+                let reason = self.reason(&handle.manifest(), &nodes);
+                return self.begin(handle, to, &reason);
             }
         }
     }
 
     /// Has other nodes take a log, unless the mesh is frozen.
-    fn begin(&mut self, keeper: &Keeper, to: Vec<NodeId>, reason: &str) {
+    fn begin(&mut self, handle: &ReplicaHandle, to: Vec<NodeId>, reason: &str) {
         if self.frozen.is_some_and(|at| at.elapsed() < FROZEN_LOOK)
             && self.reconciler.conditions().freeze.is_some()
         {
             return;
         }
-        let manifest = keeper.manifest();
+        let manifest = handle.manifest();
         let subject = format!("log {}", manifest.name);
         let begun = self.reconciler.begin("move replicas", &subject, reason);
         self.frozen = begun.is_none().then(Instant::now);
         if begun.is_some() {
             self.moving = Some(Moving { log: manifest.id.clone(), since: Instant::now(), begun });
-            keeper.change(to);
+            handle.change(to);
         }
     }
 }
@@ -284,14 +285,14 @@ impl Replication {
 /// Logs that a node still leads, each with the reason.
 fn undelivered(store: &Store) -> Vec<(String, String)> {
     let held = store.all();
-    let led = held.iter().filter_map(leads).map(|keeper| {
-        let why = match keeper.is_shared() {
+    let led = held.iter().filter_map(leads).map(|handle| {
+        let why = match handle.is_shared() {
             true => {
                 "no other replica has taken over. Another node must be there, and have all events"
             }
             false => "this node has the only replica",
         };
-        (format!("log {}", keeper.manifest().name), why.to_owned())
+        (format!("log {}", handle.manifest().name), why.to_owned())
     });
     led.collect()
 }

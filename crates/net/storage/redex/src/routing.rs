@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::logs::{ASKED, SEARCH_TIME};
 use crate::names::NAMES;
-use crate::protocol::{Answer, Append, Brief, Look, ReplicaReport, Trim};
+use crate::protocol::{Append, Inspect, LogSummary, LogsResult, ReplicaReport, Trim};
 use crate::{Appended, Logs, LogsError, gateway};
 
 /// Time after its start in which a node may not have heard of all others.
@@ -30,7 +30,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_
 /// Logs whose replicas are remembered.
 const MAX_KNOWN: usize = 1_024;
 
-/// What is known of a log.
+/// Cached information about a log.
 #[derive(Clone)]
 pub(crate) struct Known {
     pub(crate) members: Vec<NodeId>,
@@ -45,7 +45,7 @@ impl Known {
     }
 }
 
-/// What only a leader does.
+/// A request that only the leader serves.
 pub(crate) enum ToLeader {
     Append(Append),
     Trim(Trim),
@@ -53,7 +53,7 @@ pub(crate) enum ToLeader {
 }
 
 /// A replica as its node describes it.
-pub(crate) type Seen = (Brief, ReplicaReport);
+pub(crate) type Seen = (LogSummary, ReplicaReport);
 
 /// Orders logs of one name, and replicas of one log: the greatest counts.
 fn weight((log, _): &Seen) -> impl Ord + use<> {
@@ -71,12 +71,12 @@ pub(crate) fn away(name: &str) -> LogsError {
 }
 
 /// Waits that grow, until the time is over.
-pub(crate) struct Patience {
+pub(crate) struct Retry {
     until: Instant,
     backoff: net_types::Backoff,
 }
 
-impl Patience {
+impl Retry {
     pub(crate) fn new(time: Duration) -> Self {
         Self { until: Instant::now() + time, backoff: net_types::Backoff::new(PAUSES) }
     }
@@ -102,7 +102,7 @@ impl Logs {
     }
 
     /// Finds a log. Nodes that have just started may not know all others: they search again for a while.
-    pub(crate) async fn search(&self, wanted: &Look) -> Answer<Seen> {
+    pub(crate) async fn search(&self, wanted: &Inspect) -> LogsResult<Seen> {
         loop {
             let found = self.search_once(wanted).await;
             let is_settled = self.started.elapsed() > SETTLE_TIME || self.node.peers().is_empty();
@@ -114,8 +114,8 @@ impl Logs {
     }
 
     /// Asks all nodes that store logs, the likeliest first, until one has the log.
-    async fn search_once(&self, wanted: &Look) -> Answer<Seen> {
-        let mut patience = Patience::new(SEARCH_TIME);
+    async fn search_once(&self, wanted: &Inspect) -> LogsResult<Seen> {
+        let mut patience = Retry::new(SEARCH_TIME);
         let nodes = loop {
             let nodes = self.storage_nodes(&wanted.log);
             if !nodes.is_empty() {
@@ -126,7 +126,7 @@ impl Logs {
             }
         };
         let name = &wanted.log;
-        match self.look_at(wanted, nodes).await {
+        match self.inspect_any(wanted, nodes).await {
             (Some(found), _) => Ok(found),
             (None, silent) if silent.is_empty() => Err(LogsError::NotFound { name: name.clone() }),
             (None, silent) => {
@@ -139,10 +139,14 @@ impl Logs {
     }
 
     /// Asks nodes for a log until one has it, and a little longer. Returns those that do not answer, too.
-    async fn look_at(&self, wanted: &Look, nodes: Vec<NodeId>) -> (Option<Seen>, BTreeSet<String>) {
+    async fn inspect_any(
+        &self,
+        wanted: &Inspect,
+        nodes: Vec<NodeId>,
+    ) -> (Option<Seen>, BTreeSet<String>) {
         let (mut silent, mut found) = (BTreeSet::new(), None::<Seen>);
-        let look = |node: NodeId| async move { (node, self.look(node, wanted).await) };
-        let mut answers = std::pin::pin!(iter(nodes).map(look).buffer_unordered(ASKED));
+        let inspect = |node: NodeId| async move { (node, self.inspect(node, wanted).await) };
+        let mut answers = std::pin::pin!(iter(nodes).map(inspect).buffer_unordered(ASKED));
         loop {
             let next = match &found {
                 None => answers.next().await,
@@ -169,9 +173,9 @@ impl Logs {
 
     /// The replica of a log that knows most. [`LogsError::NotFound`] only means that no node which can be
     /// reached has one.
-    pub(crate) async fn find(&self, name: &str, id: &str) -> Answer<Seen> {
-        let wanted = Look { log: name.to_owned(), log_id: id.to_owned() };
-        let (log, replica) = match self.look_at(&wanted, self.hints(id)).await.0 {
+    pub(crate) async fn find(&self, name: &str, id: &str) -> LogsResult<Seen> {
+        let wanted = Inspect { log: name.to_owned(), log_id: id.to_owned() };
+        let (log, replica) = match self.inspect_any(&wanted, self.hints(id)).await.0 {
             Some(found) if found.0.leader.is_some() => found,
             // A machine that was replaced may be back, and know nothing of that.
             Some(hinted) => match self.search_once(&wanted).await {
@@ -186,7 +190,7 @@ impl Logs {
     }
 
     /// The same, but the log counts as missing only if the list of names says so.
-    pub(crate) async fn see(&self, name: &str, id: &str) -> Answer<Seen> {
+    pub(crate) async fn see(&self, name: &str, id: &str) -> LogsResult<Seen> {
         match self.find(name, id).await {
             Err(LogsError::NotFound { .. }) => Err(self.explain(name, id).await),
             found => found,
@@ -194,8 +198,8 @@ impl Logs {
     }
 
     /// Searches a log, also for a while if it is listed and no node has it: others may be creating it.
-    async fn search_listed(&self, wanted: &Look, id: &str) -> Answer<Seen> {
-        let mut patience = Patience::new(SEARCH_TIME);
+    async fn search_listed(&self, wanted: &Inspect, id: &str) -> LogsResult<Seen> {
+        let mut patience = Retry::new(SEARCH_TIME);
         loop {
             let error = match self.search(wanted).await {
                 Ok(found) => return Ok(found),
@@ -224,7 +228,7 @@ impl Logs {
     }
 
     /// What is known of a log, which is searched if that is nothing.
-    pub(crate) async fn locate(&self, name: &str, id: &str) -> Answer<Known> {
+    pub(crate) async fn locate(&self, name: &str, id: &str) -> LogsResult<Known> {
         let known = || lock(&self.known).get(id).cloned();
         if let Some(known) = known() {
             return Ok(known);
@@ -247,7 +251,12 @@ impl Logs {
     }
 
     /// Asks a replica, which must lead the log.
-    async fn ask_leader(&self, member: NodeId, id: &str, request: &ToLeader) -> Answer<Appended> {
+    async fn ask_leader(
+        &self,
+        member: NodeId,
+        id: &str,
+        request: &ToLeader,
+    ) -> LogsResult<Appended> {
         match request {
             ToLeader::Append(append) => match self.store() {
                 Some(store) if member == self.node.node_id() => {
@@ -272,8 +281,8 @@ impl Logs {
         name: &str,
         id: &str,
         mut request: ToLeader,
-    ) -> Answer<Appended> {
-        let (started, mut patience) = (Instant::now(), Patience::new(self.patience));
+    ) -> LogsResult<Appended> {
+        let (started, mut patience) = (Instant::now(), Retry::new(self.patience));
         let (mut searched, mut named) = (started, None);
         loop {
             let (known, mut last, mut answers) = (self.locate(name, id).await?, None, 0);
@@ -345,7 +354,7 @@ impl Logs {
         }
     }
 
-    pub(crate) async fn append(&self, append: Append) -> Answer<Appended> {
+    pub(crate) async fn append(&self, append: Append) -> LogsResult<Appended> {
         let _turn = self.turns.acquire().await.map_err(|_| LogsError::Stopping)?;
         let Some(gate) = &self.gate else {
             let (name, id) = (append.log.clone(), append.log_id.clone());
@@ -353,7 +362,7 @@ impl Logs {
             return self.lead(&name, &id, append).await;
         };
         // The node may start again meanwhile; it knows by the id what it has appended already.
-        let (started, mut patience) = (Instant::now(), Patience::new(self.patience));
+        let (started, mut patience) = (Instant::now(), Retry::new(self.patience));
         let mut append = Append { is_routed: true, ..append };
         loop {
             append.age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);

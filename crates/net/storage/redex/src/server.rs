@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use net_disk::{Room, Teams};
 use net_node::{MeshNode, ServeError, Served};
 use net_reconcile::{Reconciler, Running};
 use net_types::lock;
@@ -12,13 +13,13 @@ use tokio::task::AbortHandle;
 
 use crate::access::Guard;
 use crate::logs::Logs;
-use crate::meet::{Meeting, describe_others};
+use crate::meet::{ListExchange, describe_others};
 use crate::names::NAMES;
 use crate::registry::Registry;
 use crate::store::Store;
-use crate::tend::Care;
+use crate::tend::Maintainer;
 use crate::{
-    Admission, Audit, EntryCheck, Led, LogsError, Manifest, Members, NameStore, ReadAuthority,
+    Admission, Audit, EntryCheck, LedLog, LogsError, Manifest, Members, NameStore, ReadAuthority,
     services,
 };
 
@@ -39,6 +40,11 @@ pub struct StorageOptions {
     pub replace_after: Duration,
     /// What each node may do here. By default, all nodes of the mesh may do everything.
     pub admission: Option<Admission>,
+    /// The team of each node that creates logs. By default there are no teams.
+    pub teams: Option<Teams>,
+    /// The room of the disk, in which the logs of each team count for its share. By default there are no
+    /// limits.
+    pub room: Room,
     /// The nodes that store logs together. By default, all that say that they store logs.
     pub members: Option<Members>,
     /// Decides about names, where a consistent store does.
@@ -62,6 +68,8 @@ impl Default for StorageOptions {
             is_steady: true,
             replace_after: REPLACE_AFTER,
             admission: None,
+            teams: None,
+            room: Room::default(),
             members: None,
             names: None,
             entry_check: None,
@@ -120,7 +128,11 @@ impl Storage {
             let _ = registry.write(&home).await;
         }
         let logs = Logs::of_storage(node, &store, registry, &options);
-        let guard = Guard { admission: options.admission.clone(), logs: logs.clone() };
+        let guard = Guard {
+            admission: options.admission.clone(),
+            teams: options.teams.clone(),
+            logs: logs.clone(),
+        };
         let served = services::start(node, &store, guard, options.is_steady).map_err(refused)?;
         let mut tasks = Vec::new();
         if let Some(registry) = &logs.registry {
@@ -129,11 +141,12 @@ impl Storage {
                 logs.begin(registry, None).await?;
             }
             if !registry.has_store() {
-                let meeting = Meeting::new(logs.clone(), registry.clone());
+                let meeting = ListExchange::new(logs.clone(), registry.clone());
                 tasks.push(tokio::spawn(meeting.run()).abort_handle());
             }
         }
-        let care = Mutex::new(Some(options.reconciler.run(Care::new(logs.clone(), &options))));
+        let care =
+            Mutex::new(Some(options.reconciler.run(Maintainer::new(logs.clone(), &options))));
         Ok(Self { store, logs, served: Mutex::new(served), tasks, care })
     }
 
@@ -158,7 +171,7 @@ impl Storage {
     }
 
     /// Tells the logs that this node leads, while it stores logs.
-    pub fn led(&self) -> impl Fn() -> Vec<Led> + Send + Sync + 'static {
+    pub fn led(&self) -> impl Fn() -> Vec<LedLog> + Send + Sync + 'static {
         let store = Arc::downgrade(&self.store);
         move || store.upgrade().map(|store| store.led()).unwrap_or_default()
     }

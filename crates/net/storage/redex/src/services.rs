@@ -12,14 +12,14 @@ use net_node::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::access::{Guard, Use, Want};
+use crate::access::{Guard, Intent, Use};
 use crate::protocol::{
-    Answer, Append, Command, Entries, Follow, GREET, Greeting, HOLD, Hold, JOIN, LIST, LOGS, Look,
-    Page, REPLICATE, Recover, STORAGE, Takeover, Trim,
+    Append, Command, Entries, Follow, GREET, Greeting, HOLD, HostReplica, Inspect, JOIN, LIST,
+    LOGS, LogsResult, Page, REPLICATE, Recover, STORAGE, Takeover, Trim,
 };
 use crate::registry::Home;
 use crate::store::{Store, apart};
-use crate::{Brief, Logs, LogsError, ReplicaReport, gateway};
+use crate::{LogSummary, Logs, LogsError, ReplicaReport, gateway};
 
 /// Logs in one answer.
 const MAX_LISTED: usize = 256;
@@ -45,7 +45,7 @@ pub(crate) fn start(
 ) -> Result<Vec<Served>, ServeError> {
     let parts = Arc::new(Parts { store: store.clone(), guard });
     let hold = |service, method| {
-        on(service, &parts, method, of_members, async |parts, caller, hold: Hold| {
+        on(service, &parts, method, of_members, async |parts, caller, hold: HostReplica| {
             parts.logs().follow_list_of(caller, &hold.manifest).await?;
             if parts.logs().registry.as_ref().is_some_and(|it| !it.may_hold(&hold.manifest)) {
                 let text = format!("the node {} follows another list of logs", parts.store.own());
@@ -67,8 +67,8 @@ pub(crate) fn start(
 }
 
 /// The check of what only nodes do that store logs together.
-fn of_members<Q>(guard: &Guard, caller: NodeId, _: &Q) -> Answer<()> {
-    guard.check(caller, Want::Store)
+fn of_members<Q>(guard: &Guard, caller: NodeId, _: &Q) -> LogsResult<()> {
+    guard.check(caller, Intent::Store)
 }
 
 /// Adds a method with one answer, for callers that pass a check.
@@ -76,13 +76,13 @@ fn on<Q, A, F>(
     service: Service,
     parts: &Arc<Parts>,
     method: &str,
-    check: fn(&Guard, NodeId, &Q) -> Answer<()>,
+    check: fn(&Guard, NodeId, &Q) -> LogsResult<()>,
     work: impl Fn(Arc<Parts>, NodeId, Q) -> F + Send + Sync + 'static,
 ) -> Service
 where
     Q: DeserializeOwned + Send + 'static,
     A: Serialize + Send + 'static,
-    F: Future<Output = Answer<A>> + Send + 'static,
+    F: Future<Output = LogsResult<A>> + Send + 'static,
 {
     let parts = parts.clone();
     service.unary(method, move |context: CallContext, request: Q| {
@@ -94,7 +94,7 @@ where
                 Ok(work) => work.await,
                 Err(error) => Err(error),
             };
-            Ok::<Answer<A>, RpcFailure>(answer)
+            Ok::<LogsResult<A>, RpcFailure>(answer)
         }
     })
 }
@@ -111,19 +111,20 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
             guard.check_id(caller, &append.log_id, Use::Append)?;
             guard.logs.check_client("append to", &append.log_id)
         }
-        false => guard.check(caller, Want::Store),
+        false => guard.check(caller, Intent::Store),
     };
     let service = on(service, parts, "append", append, async |parts, _, append: Append| {
         gateway::append(&parts.store, parts.logs(), append).await
     });
     let command = |guard: &Guard, caller, command: &Command| match command {
-        Command::Create { log, .. } => guard.check(caller, Want::Log(Use::Append, log)),
+        Command::Create { log, .. } => guard.check(caller, Intent::Log(Use::Append, log)),
         Command::Remove { log } | Command::Trim { log, .. } => {
             guard.check_log(caller, log, Use::Remove)
         }
     };
-    let service = on(service, parts, "command", command, async |parts, _, command: Command| {
-        parts.logs().command(command).await
+    let service = on(service, parts, "command", command, async |parts, caller, it: Command| {
+        let team = parts.guard.teams.as_ref().and_then(|teams| teams(caller));
+        parts.logs().for_team(team.as_deref()).command(it).await
     });
     let find = |guard: &Guard, caller, log: &String| {
         let may_read = guard.check_log(caller, log, Use::Read);
@@ -136,7 +137,7 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     let service = on(service, parts, "logs", everyone, async |parts, caller, confirm: bool| {
         let (mut logs, silent) = parts.logs().list_with(confirm).await?;
         logs.retain(|log| {
-            parts.guard.check(caller, Want::Log(Use::Read, &log.manifest.name)).is_ok()
+            parts.guard.check(caller, Intent::Log(Use::Read, &log.manifest.name)).is_ok()
         });
         Ok((logs, silent.iter().map(|node| node.0).collect::<Vec<_>>()))
     });
@@ -157,12 +158,12 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
             // A reader may lose its right while it reads.
             let check = || match is_routed {
                 true => parts.guard.check_id(context.peer, &id, Use::Read),
-                false => parts.guard.check(context.peer, Want::Store),
+                false => parts.guard.check(context.peer, Intent::Store),
             };
             match check() {
                 Ok(()) => gateway::follow(&parts.store, parts.logs(), follow, pages, check).await,
                 Err(error) => {
-                    let refusal: Answer<Page> = Err(error);
+                    let refusal: LogsResult<Page> = Err(error);
                     pages.send(&refusal).await.map_err(RpcFailure::internal)
                 }
             }
@@ -172,8 +173,8 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
 
 /// What a node does with the logs that it stores, for others that store logs.
 fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
-    let service = on(service, parts, "look", of_members, async |parts, _, wanted: Look| {
-        apart(move || look(&parts.store, &wanted)).await
+    let service = on(service, parts, "look", of_members, async |parts, _, wanted: Inspect| {
+        apart(move || inspect(&parts.store, &wanted)).await
     });
     let service = on(service, parts, "list", of_members, async |parts, _, after: String| {
         apart(move || list(&parts.store, &after)).await
@@ -218,7 +219,7 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
             async move {
                 // The end of the answers tells the peer that the stream is over.
                 let _answers = answers;
-                if parts.guard.check(context.peer, Want::Store).is_err() {
+                if parts.guard.check(context.peer, Intent::Store).is_err() {
                     return Ok(());
                 }
                 let first = frames.next().await.and_then(Result::ok);
@@ -237,17 +238,17 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
     )
 }
 
-fn look(store: &Store, wanted: &Look) -> Answer<Option<(Brief, ReplicaReport)>> {
+fn inspect(store: &Store, wanted: &Inspect) -> LogsResult<Option<(LogSummary, ReplicaReport)>> {
     let held = store.look_up(&wanted.log, &wanted.log_id);
-    Ok(held.map(|held| held.look(store.own())))
+    Ok(held.map(|held| held.inspect(store.own())))
 }
 
 /// Logs whose names are after one, by name. Those of one name are in one answer.
-fn list(store: &Store, after: &str) -> Answer<Vec<(Brief, ReplicaReport)>> {
+fn list(store: &Store, after: &str) -> LogsResult<Vec<(LogSummary, ReplicaReport)>> {
     let mut held = store.all();
     held.retain(|held| held.manifest().name.as_str() > after);
     if let Some(last) = held.get(MAX_LISTED - 1).map(|held| held.manifest().name.clone()) {
         held.retain(|held| held.manifest().name <= last);
     }
-    Ok(held.iter().map(|held| held.look(store.own())).collect())
+    Ok(held.iter().map(|held| held.inspect(store.own())).collect())
 }

@@ -17,7 +17,7 @@ use net_types::UnixMillis;
 use tokio::time::Instant;
 
 use crate::logs::Logs;
-use crate::protocol::{Answer, Follow, Page, Position};
+use crate::protocol::{Follow, LogsResult, Page, Position};
 use crate::routing::away;
 use crate::store::Reader;
 use crate::{LogsError, batch, gateway};
@@ -48,12 +48,12 @@ enum Source {
     /// The own node's replica.
     Here(Reader),
     /// A node that has the log, or finds it.
-    Elsewhere(NodeId, RpcStream<Answer<Page>>),
+    Elsewhere(NodeId, RpcStream<LogsResult<Page>>),
 }
 
 impl Source {
     /// What the source says; the outer error if it was lost.
-    async fn next(&mut self, logs: &Logs) -> Answer<Answer<Option<Page>>> {
+    async fn next(&mut self, logs: &Logs) -> LogsResult<LogsResult<Option<Page>>> {
         let (node, stream) = match self {
             Self::Here(reader) => return Ok(reader.next().await),
             Self::Elsewhere(node, stream) => (*node, stream),
@@ -90,7 +90,7 @@ impl Pages {
         Self { logs, follow, source: None, attempts: 0, failing_since: None, has_read: false }
     }
 
-    async fn open(&mut self) -> Answer<Source> {
+    async fn open(&mut self) -> LogsResult<Source> {
         let peer = match &self.logs.gate {
             Some(gate) => gate.node(),
             None => {
@@ -113,7 +113,7 @@ impl Pages {
     }
 
     /// The next events, once there are any, or `None` after the last that was asked for.
-    pub(crate) async fn next(&mut self) -> Answer<Option<Page>> {
+    pub(crate) async fn next(&mut self) -> LogsResult<Option<Page>> {
         loop {
             let asked = Instant::now();
             let next = match &mut self.source {
@@ -184,9 +184,9 @@ impl Pages {
     }
 }
 
-/// The events of a log, those that are there and those to come. Ends after an error.
+/// The existing and future events of a log. Ends after an error.
 pub struct Tail {
-    pages: Pin<Box<dyn Stream<Item = Answer<Page>> + Send>>,
+    pages: Pin<Box<dyn Stream<Item = LogsResult<Page>> + Send>>,
     ready: VecDeque<Event>,
     is_over: bool,
     /// For a reader that must hear of lost events: the log's name, and the reader's position.

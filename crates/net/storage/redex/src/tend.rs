@@ -14,7 +14,7 @@ use crate::compare::Comparison;
 use crate::names::{Change, Listed, NAMES};
 use crate::registry::Registry;
 use crate::replicate::Replication;
-use crate::store::{Held, Keeper, Store, id_bytes};
+use crate::store::{Held, ReplicaHandle, Store, id_bytes};
 use crate::{Logs, Manifest, StorageOptions};
 
 /// Time between two looks.
@@ -25,7 +25,7 @@ const TELL_TIME: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
 
 /// This node's background work for logs.
-pub(crate) struct Care {
+pub(crate) struct Maintainer {
     logs: Logs,
     replication: Replication,
     comparison: Comparison,
@@ -35,22 +35,22 @@ pub(crate) struct Care {
     search_at: Instant,
 }
 
-impl Task for Care {
-    async fn look(&mut self) -> Duration {
+impl Task for Maintainer {
+    async fn reconcile(&mut self) -> Duration {
         let (Some(store), Some(registry)) = (self.logs.store(), self.logs.registry.clone()) else {
             return Duration::MAX;
         };
         let held = store.all();
-        self.replication.look(&held);
+        self.replication.reconcile(&held);
         *lock(&registry.gone) = self.replication.describe();
         self.obey(&store, &registry).await;
         let list = registry.home().and_then(|home| store.find(NAMES, &home.id).ok());
         // These wait for other nodes, and must not keep the data folder locked meanwhile.
         drop(store);
-        self.comparison.look(&self.logs, &registry).await;
+        self.comparison.reconcile(&self.logs, &registry).await;
         self.tell_moves(&held, &registry).await;
         self.find_newer_members(&held).await;
-        if list.is_some_and(|held| held.running().is_ok_and(Keeper::leads))
+        if list.is_some_and(|held| held.running().is_ok_and(ReplicaHandle::leads))
             && let Err(error) = self.logs.shorten(&registry).await
         {
             tracing::debug!(target: "net::logs", %error, "cannot shorten the list of names");
@@ -59,7 +59,7 @@ impl Task for Care {
     }
 }
 
-impl Care {
+impl Maintainer {
     pub(crate) fn new(logs: Logs, options: &StorageOptions) -> Self {
         let (replication, now) = (Replication::new(logs.clone(), options), Instant::now());
         let (comparison, merged) = (Comparison::new(), BTreeSet::new());
@@ -98,7 +98,7 @@ impl Care {
                 })
         };
         let begun = Instant::now();
-        let led = held.iter().filter(|held| held.running().is_ok_and(Keeper::leads));
+        let led = held.iter().filter(|held| held.running().is_ok_and(ReplicaHandle::leads));
         let moved: Vec<_> = led.map(|held| held.manifest()).filter(has_moved).collect();
         for manifest in moved {
             if begun < self.tell_at || begun.elapsed() > TELL_TIME {
@@ -116,20 +116,20 @@ impl Care {
     /// away, none of the members that it knows can tell it.
     async fn find_newer_members(&mut self, held: &[Arc<Held>]) {
         let keepers = held.iter().filter_map(|held| held.running().ok());
-        let keepers: Vec<&Keeper> = keepers.filter(|keeper| keeper.lacks_leader()).collect();
+        let keepers: Vec<&ReplicaHandle> = keepers.filter(|handle| handle.lacks_leader()).collect();
         if keepers.is_empty() || Instant::now() < self.search_at {
             return;
         }
         let (found, _) = self.logs.gather().await;
         self.search_at = Instant::now() + RETRY;
         let own = self.logs.node.node_id();
-        for keeper in keepers {
-            let known = keeper.manifest();
+        for handle in keepers {
+            let known = handle.manifest();
             if let Some(newer) = found.get(&known.id).map(|log| &log.manifest)
                 && newer.epoch() > known.epoch()
                 && let Some(from) = newer.members().find(|member| *member != own)
             {
-                keeper.deliver(from, Message::Members { term: 0, members: newer.replicas() });
+                handle.deliver(from, Message::Members { term: 0, members: newer.replicas() });
             }
         }
     }

@@ -10,7 +10,7 @@ use net_types::{Instant, NodeId};
 use crate::lead::Progress;
 use crate::members::{Epoch, Members, Stage, majority};
 use crate::message::Message;
-use crate::replica::{Replica, Standing, Store, after};
+use crate::replica::{Replica, RoleState, Store, after};
 
 /// What a leader is to make of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Replica {
     }
 
     fn pursue(&mut self, now: Instant, goal: Goal, store: &mut impl Store) {
-        if matches!(self.standing, Standing::Leader(_)) {
+        if matches!(self.standing, RoleState::Leader(_)) {
             self.goal = Some(goal);
             self.advance(now, store);
         }
@@ -66,7 +66,7 @@ impl Replica {
 
     /// Whether others keep the log now, so that this copy of it is needed no more.
     pub fn is_replaced(&self) -> bool {
-        let is_leader = matches!(self.standing, Standing::Leader(_));
+        let is_leader = matches!(self.standing, RoleState::Leader(_));
         !is_leader && !self.config.members.contains(self.config.own)
     }
 
@@ -77,7 +77,7 @@ impl Replica {
 
     /// Whether a quorum has stored who the members are, and all that was committed before.
     fn is_agreed(&self, store: &impl Store) -> bool {
-        let Standing::Leader(others) = &self.standing else { return false };
+        let RoleState::Leader(others) = &self.standing else { return false };
         let members = &self.config.members;
         let has = |id: NodeId| match others.get(&id) {
             Some(member) => member.epoch == members.epoch,
@@ -91,7 +91,7 @@ impl Replica {
 
     /// Whether all new voters have the log, and so many of the old ones that the next voters can decide.
     fn is_next_ready(&self, now: Instant) -> bool {
-        let Standing::Leader(others) = &self.standing else { return false };
+        let RoleState::Leader(others) = &self.standing else { return false };
         let Members { voters, next, epoch, .. } = &self.config.members;
         let is_ready = |id: &&NodeId| match others.get(id) {
             Some(member) => {
@@ -105,7 +105,7 @@ impl Replica {
 
     /// Takes the next step of a change, if its time has come.
     pub(crate) fn advance(&mut self, now: Instant, store: &mut impl Store) {
-        if !matches!(self.standing, Standing::Leader(_)) || self.saving.is_some() {
+        if !matches!(self.standing, RoleState::Leader(_)) || self.saving.is_some() {
             return;
         }
         let Members { epoch, stage, voters, next } = self.config.members.clone();
@@ -226,10 +226,10 @@ impl Replica {
         let epoch = self.config.members.epoch;
         let is_newer = members.epoch > epoch.max(self.saving.unwrap_or_default());
         let is_forced = members.epoch.generation > epoch.generation;
-        if matches!(self.standing, Standing::Leader(_)) && !is_forced && term <= self.term {
+        if matches!(self.standing, RoleState::Leader(_)) && !is_forced && term <= self.term {
             return;
         }
-        if term > self.term || (is_newer && !matches!(self.standing, Standing::Follower)) {
+        if term > self.term || (is_newer && !matches!(self.standing, RoleState::Follower)) {
             self.follow(now, term, None);
         }
         if is_newer {

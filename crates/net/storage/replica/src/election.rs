@@ -10,7 +10,7 @@ use net_wire::{EntryId, StoredVote};
 
 use crate::members::{Epoch, majority};
 use crate::message::Message;
-use crate::replica::{Asks, Replica, Standing, Store};
+use crate::replica::{Replica, RoleState, Store, VoteRequest};
 
 impl Replica {
     /// No leader was heard for too long.
@@ -30,7 +30,7 @@ impl Replica {
         }
         // One that does not count hears in answer who the members are now.
         let votes = BTreeSet::from([self.config.own]);
-        self.standing = Standing::Candidate { is_trial: true, votes };
+        self.standing = RoleState::Candidate { is_trial: true, votes };
         self.ask_votes(self.term + 1, store.last(), true, false);
     }
 
@@ -66,7 +66,7 @@ impl Replica {
         self.term += 1;
         self.leader = None;
         self.expect_leader(now);
-        self.standing = Standing::Candidate { is_trial: false, votes: BTreeSet::new() };
+        self.standing = RoleState::Candidate { is_trial: false, votes: BTreeSet::new() };
         self.give_vote(self.config.own, store);
         self.ask_votes(self.term, store.last(), false, is_handover);
     }
@@ -102,17 +102,17 @@ impl Replica {
         &mut self,
         now: Instant,
         from: NodeId,
-        asks: &Asks,
+        asks: &VoteRequest,
         store: &mut impl Store,
     ) {
-        let Asks { term, last, is_trial, is_handover, epoch } = *asks;
+        let VoteRequest { term, last, is_trial, is_handover, epoch } = *asks;
         let members = &self.config.members;
         if epoch < members.epoch || !(members.contains(from) || epoch > members.epoch) {
             self.answer(from, term, is_trial, false);
             return self.introduce(from);
         }
         self.seen = self.seen.max(epoch);
-        let is_led = matches!(self.standing, Standing::Leader(_))
+        let is_led = matches!(self.standing, RoleState::Leader(_))
             || self.heard_at.is_some_and(|at| now.since(at) < self.silence());
         if term < self.term || (is_led && !is_handover) {
             return self.answer(from, term, is_trial, false);
@@ -162,7 +162,7 @@ impl Replica {
     }
 
     fn count_vote(&mut self, now: Instant, from: NodeId, of_trial: bool, store: &mut impl Store) {
-        let Standing::Candidate { is_trial, votes } = &mut self.standing else { return };
+        let RoleState::Candidate { is_trial, votes } = &mut self.standing else { return };
         if *is_trial != of_trial {
             return;
         }

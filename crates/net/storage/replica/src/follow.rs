@@ -6,7 +6,7 @@ use net_types::{Instant, NodeId};
 use net_wire::{EntryId, LogEntry, StoredVote};
 
 use crate::message::Message;
-use crate::replica::{Replica, Standing, Store, after};
+use crate::replica::{Replica, RoleState, Store, after};
 
 impl Replica {
     /// Whether a message is of the present leader, who then counts as heard.
@@ -24,7 +24,7 @@ impl Replica {
         }
         if term > self.term
             || self.leader != Some(from)
-            || !matches!(self.standing, Standing::Follower)
+            || !matches!(self.standing, RoleState::Follower)
         {
             self.follow(now, term, Some(from));
         }

@@ -12,7 +12,7 @@ use net_wire::{EntryId, LogEntry};
 use crate::limits::MAX_REPLICATION_UNDER_WAY;
 use crate::members::{Epoch, majority};
 use crate::message::Message;
-use crate::replica::{Replica, Standing, Store, after};
+use crate::replica::{Replica, RoleState, Store, after};
 
 /// What the leader knows of another member.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ impl Replica {
         let next = after(store.last());
         let others = self.config.members.all().filter(|member| *member != self.config.own);
         let others = others.map(|member| (member, Progress::new(now, next))).collect();
-        self.standing = Standing::Leader(others);
+        self.standing = RoleState::Leader(others);
         self.leader = Some(self.config.own);
         self.question = 0;
         // Stored state decides, since the member may have restarted after it was told to continue alone.
@@ -88,14 +88,14 @@ impl Replica {
 
     pub(crate) fn others(&mut self) -> Option<&mut BTreeMap<NodeId, Progress>> {
         match &mut self.standing {
-            Standing::Leader(others) => Some(others),
-            Standing::Follower | Standing::Candidate { .. } => None,
+            RoleState::Leader(others) => Some(others),
+            RoleState::Follower | RoleState::Candidate { .. } => None,
         }
     }
 
     /// Whether a member has been heard lately, and counts.
     pub(crate) fn is_there(&self, now: Instant, id: NodeId) -> bool {
-        let Standing::Leader(others) = &self.standing else { return false };
+        let RoleState::Leader(others) = &self.standing else { return false };
         let is_there =
             |member: &Progress| !member.is_late && now.since(member.heard_at) < self.silence();
         id == self.config.own || others.get(&id).is_some_and(is_there)
@@ -115,7 +115,7 @@ impl Replica {
     /// The other members as their leader knows them: the position up to which each has the log, and whether it
     /// answers.
     pub fn progress(&self, now: Instant) -> Vec<(NodeId, u64, bool)> {
-        let Standing::Leader(others) = &self.standing else { return Vec::new() };
+        let RoleState::Leader(others) = &self.standing else { return Vec::new() };
         let silence = self.silence();
         let row = |(id, member): (&NodeId, &Progress)| {
             (*id, member.matched, now.since(member.heard_at) < silence)
@@ -313,7 +313,7 @@ impl Replica {
         own: u64,
         of: impl Fn(&Progress) -> u64,
     ) -> u64 {
-        let Standing::Leader(others) = &self.standing else { return 0 };
+        let RoleState::Leader(others) = &self.standing else { return 0 };
         self.config.members.reached(needed, |id| match others.get(&id) {
             Some(member) if !member.is_late => of(member),
             None if id == self.config.own => own,
@@ -351,14 +351,14 @@ impl Replica {
 
     /// Drops committed entries before a position here, and then on all members. Only the leader may.
     pub fn drop_before(&mut self, position: u64, store: &mut impl Store) {
-        if matches!(self.standing, Standing::Leader(_)) {
+        if matches!(self.standing, RoleState::Leader(_)) {
             self.trim(position, store);
         }
     }
 
     /// Leads no more, for a member that cannot read or write its log. Another one takes over.
     pub fn resign(&mut self, now: Instant) {
-        if matches!(self.standing, Standing::Leader(_)) {
+        if matches!(self.standing, RoleState::Leader(_)) {
             self.hand_over(now, |_| true);
             self.follow(now, self.term, None);
         }

@@ -12,7 +12,7 @@ use net_wire::{numbers, record};
 use crate::limits::MAX_MEMBERS;
 
 numbers! {
-    /// Where a change of the members is.
+    /// The stage of a membership change.
     pub enum Stage {
         /// There is none.
         Settled = 0,

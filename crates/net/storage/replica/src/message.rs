@@ -86,13 +86,13 @@ choice! {
         } = 7,
         /// `AskVote` in a log whose members have changed.
         AskVoteIn {
-            /// See `AskVote`.
+            /// The term of the election.
             term: u64,
-            /// See `AskVote`.
+            /// The candidate's last entry.
             last: Option<EntryId>,
-            /// See `AskVote`.
+            /// Whether this is a pre-vote, which changes no term.
             is_trial: bool,
-            /// See `AskVote`.
+            /// Whether the leader asked the candidate to take over.
             is_handover: bool,
             /// How new the members are by which the candidate counts.
             epoch: Epoch,

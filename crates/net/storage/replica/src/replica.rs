@@ -48,7 +48,7 @@ pub trait Store {
     fn save_members(&mut self, members: &Members);
 }
 
-/// What is fixed while a member runs.
+/// The settings that stay fixed while a member runs.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This member.
@@ -97,7 +97,7 @@ pub enum Output {
 }
 
 /// What a candidate asks.
-pub(crate) struct Asks {
+pub(crate) struct VoteRequest {
     /// The term that it would lead, and its last entry.
     pub(crate) term: u64,
     pub(crate) last: Option<EntryId>,
@@ -107,7 +107,7 @@ pub(crate) struct Asks {
     pub(crate) epoch: Epoch,
 }
 
-pub(crate) enum Standing {
+pub(crate) enum RoleState {
     Follower,
     Candidate { is_trial: bool, votes: BTreeSet<NodeId> },
     Leader(BTreeMap<NodeId, Progress>),
@@ -116,7 +116,7 @@ pub(crate) enum Standing {
 /// One member's part in the replication of a log.
 pub struct Replica {
     pub(crate) config: Config,
-    pub(crate) standing: Standing,
+    pub(crate) standing: RoleState,
     pub(crate) term: u64,
     pub(crate) vote: StoredVote,
     /// Whether the vote is durable.
@@ -172,7 +172,7 @@ impl Replica {
         let vote = vote.unwrap_or(StoredVote { term: 0, node: 0, committed: false });
         let last = store.last();
         let mut replica = Self {
-            standing: Standing::Follower,
+            standing: RoleState::Follower,
             term: vote.term.max(last.map_or(0, |id| id.term)),
             vote,
             is_vote_stored: true,
@@ -215,9 +215,9 @@ impl Replica {
     /// What this member does.
     pub fn role(&self) -> Role {
         match self.standing {
-            Standing::Follower => Role::Follower,
-            Standing::Candidate { .. } => Role::Candidate,
-            Standing::Leader(_) => Role::Leader,
+            RoleState::Follower => Role::Follower,
+            RoleState::Candidate { .. } => Role::Candidate,
+            RoleState::Leader(_) => Role::Leader,
         }
     }
 
@@ -252,7 +252,7 @@ impl Replica {
     }
 
     /// Stands for election at once, for the member that a new log begins with.
-    pub fn hurry(&mut self, now: Instant) {
+    pub fn campaign_now(&mut self, now: Instant) {
         self.timeout_at = now;
     }
 
@@ -311,7 +311,7 @@ impl Replica {
             (self.verified, self.question, self.catch_up_to) = (0, 0, None);
         }
         self.term = self.term.max(term);
-        self.standing = Standing::Follower;
+        self.standing = RoleState::Follower;
         self.leader = leader;
         self.goal = None;
         if leader.is_some() {
@@ -326,8 +326,8 @@ impl Replica {
             return;
         }
         match self.standing {
-            Standing::Leader(_) => self.beat(now, store),
-            Standing::Follower | Standing::Candidate { .. } => self.stand(now, store),
+            RoleState::Leader(_) => self.beat(now, store),
+            RoleState::Follower | RoleState::Candidate { .. } => self.stand(now, store),
         }
     }
 
@@ -338,11 +338,12 @@ impl Replica {
         match message {
             _ if from == self.config.own => {}
             Message::AskVote { term, last, is_trial, is_handover } => {
-                let asks = Asks { term, last, is_trial, is_handover, epoch: Epoch::default() };
+                let asks =
+                    VoteRequest { term, last, is_trial, is_handover, epoch: Epoch::default() };
                 self.asked(now, from, &asks, store);
             }
             Message::AskVoteIn { term, last, is_trial, is_handover, epoch } => {
-                let asks = Asks { term, last, is_trial, is_handover, epoch };
+                let asks = VoteRequest { term, last, is_trial, is_handover, epoch };
                 self.asked(now, from, &asks, store);
             }
             Message::Members { term, members } => {
@@ -394,14 +395,14 @@ impl Replica {
         }
         self.stored = id.index + 1;
         match self.standing {
-            Standing::Leader(_) => self.count(store),
-            Standing::Follower | Standing::Candidate { .. } => self.tell_stored(),
+            RoleState::Leader(_) => self.count(store),
+            RoleState::Follower | RoleState::Candidate { .. } => self.tell_stored(),
         }
     }
 
     /// Adds an entry to the log; `None` if another member leads.
     pub fn propose(&mut self, payload: Bytes, store: &mut impl Store) -> Option<EntryId> {
-        if !matches!(self.standing, Standing::Leader(_)) || self.has_ended() {
+        if !matches!(self.standing, RoleState::Leader(_)) || self.has_ended() {
             return None;
         }
         let id = EntryId { term: self.term, index: after(store.last()) };

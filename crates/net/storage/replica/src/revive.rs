@@ -9,7 +9,7 @@ use net_types::{Instant, NodeId};
 use net_wire::{EntryId, StoredVote};
 
 use crate::message::Message;
-use crate::replica::{Replica, Standing, Store};
+use crate::replica::{Replica, RoleState, Store};
 
 /// What a member has said of its log.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Replica {
         store: &mut impl Store,
     ) {
         // With a leader, or while one may be elected, all others get the log from it.
-        if !matches!(self.standing, Standing::Leader(_)) && self.leader.is_none() {
+        if !matches!(self.standing, RoleState::Leader(_)) && self.leader.is_none() {
             self.reports.insert(from, report);
             if asks {
                 let (term, last, is_late) = (self.term, store.last(), self.is_late());

@@ -30,7 +30,7 @@ record! {
         pub kind: ChangeKind,
         /// The key.
         pub key: Key,
-        /// What was set.
+        /// The item that was set.
         pub item: Option<Item>,
     }
 

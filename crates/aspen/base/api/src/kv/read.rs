@@ -1,4 +1,4 @@
-//! Reading keys: one, several, or those of a range, page by page.
+//! Reading one key, several keys, or a range page by page.
 //!
 //! Invariant: all pages of one scan, count or hash can show one revision.
 

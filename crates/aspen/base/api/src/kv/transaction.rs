@@ -95,7 +95,7 @@ choice! {
         Range {
             /// The keys.
             range: KeyRange,
-            /// What is compared.
+            /// The property to compare.
             target: RangeTarget,
         } = 8,
     }
@@ -188,17 +188,17 @@ choice! {
     pub enum TransactionOutcome {
         /// The value was set.
         Set {
-            /// What was there before, if it was asked for.
+            /// The previous item, if it was requested.
             previous: Option<Item>,
         } = 1,
         /// The key was deleted or was not there.
         Deleted {
             /// Whether it was there.
             was_deleted: bool,
-            /// What was there before, if it was asked for.
+            /// The previous item, if it was requested.
             previous: Option<Item>,
         } = 2,
-        /// What was read.
+        /// The result of a read.
         Read {
             /// The value, absent if the key was.
             item: Option<Item>,
@@ -210,12 +210,12 @@ choice! {
             /// Whether it is below 0.
             is_negative: bool,
         } = 4,
-        /// What was read is no longer known: the answer to a repeated request leaves out values that
+        /// The result of the read is no longer known: the answer to a repeated request leaves out values that
         /// are large. Read the key at the revision of the answer.
         NotKept {} = 5,
         /// The keys of a range.
         Range {
-            /// What was found, in the order that was asked for.
+            /// The entries, in the requested order.
             entries: Vec<KeyValue> [MAX_TRANSACTION_READ_KEYS],
             /// Whether there are more.
             is_truncated: bool,
@@ -275,8 +275,8 @@ record! {
 }
 
 request! {
-    /// If all comparisons hold the steps of `then`, otherwise those of `otherwise`, atomically. Steps that
-    /// replace or delete more than 32 MiB of values refuse it as `TOO_LARGE`.
+    /// Atomically runs the steps of `then` if all comparisons hold, and otherwise the steps of `otherwise`.
+    /// Steps that replace or delete more than 32 MiB of values refuse it as `TOO_LARGE`.
     pub struct Transact {
         /// The comparisons, at most 1,000; none means that they hold.
         pub compares: Vec<Compare> [MAX_BATCH_OPERATIONS],

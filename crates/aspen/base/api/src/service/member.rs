@@ -27,7 +27,7 @@ pub trait Member: Send + Sync + 'static {
 
     /// `DISK_FULL` while disks are almost full. Writes under `_sys:` pass even then, so a service asks this
     /// before it stores the data of users there.
-    fn ensure_room(&self) -> Result<(), ApiError> {
+    fn check_disk_space(&self) -> Result<(), ApiError> {
         Ok(())
     }
 

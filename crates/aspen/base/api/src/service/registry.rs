@@ -116,7 +116,7 @@ impl Registry {
         self.order.iter().map(|number| &self.by_family[number])
     }
 
-    /// Starts every service. After an error those that run are to be stopped.
+    /// Starts every service. After an error, the caller must stop the services that have started.
     pub async fn start(&self) -> Result<(), ApiError> {
         for entry in self.in_order() {
             entry.service.start().await?;
@@ -132,12 +132,15 @@ impl Registry {
     }
 
     /// What keeps services from working well, with the service's name.
-    pub fn complaints(&self) -> Vec<HealthReason> {
+    pub fn health_problems(&self) -> Vec<HealthReason> {
         let named = |entry: &Entry| {
             let name = entry.family.name;
-            entry.service.complaints().into_iter().map(move |HealthReason { prevents, text }| {
-                HealthReason { prevents, text: format!("{name}: {text}") }
-            })
+            entry.service.health_problems().into_iter().map(
+                move |HealthReason { prevents, text }| HealthReason {
+                    prevents,
+                    text: format!("{name}: {text}"),
+                },
+            )
         };
         self.in_order().flat_map(named).collect()
     }
@@ -206,9 +209,9 @@ impl Services {
         Self { registry: self.registry.clone(), origin }
     }
 
-    /// See [`Registry::complaints`].
-    pub fn complaints(&self) -> Vec<HealthReason> {
-        self.registry.complaints()
+    /// The health problems of all services, each with the service's name.
+    pub fn health_problems(&self) -> Vec<HealthReason> {
+        self.registry.health_problems()
     }
 
     /// Carries out one request. `token` is the capability token that the foreign credentials of the

@@ -29,7 +29,7 @@ impl Work {
         (Self::Other, "other"),
     ];
 
-    /// What a request does.
+    /// The class of a request.
     pub fn of<R: Request>(request: &R) -> Self {
         match request.kind() {
             _ if request.waits_ms() > 0 => Self::Wait,

@@ -8,12 +8,13 @@ use aspen_api::{
     RequestVisitor, Response, Revision, cluster, kv, lease, status,
 };
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use net_types::{EntityId, PeerAddr};
 
 use crate::samples::samples;
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 #[test]

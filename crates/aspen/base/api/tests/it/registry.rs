@@ -107,7 +107,7 @@ impl Service for Doubler {
         Box::pin(ready(()))
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         vec![HealthReason { prevents: None, text: "slow".to_owned() }]
     }
 }
@@ -290,7 +290,7 @@ fn services_start_tier_by_tier_and_stop_in_reverse() {
     let started = order.iter().map(|name| format!("start {name}"));
     let stopped = order.iter().rev().map(|name| format!("stop {name}"));
     assert_eq!(*log.lock().unwrap(), started.chain(stopped).collect::<Vec<_>>());
-    assert_eq!(registry.complaints()[0].text, "first: slow");
+    assert_eq!(registry.health_problems()[0].text, "first: slow");
 }
 
 #[test]

@@ -2,11 +2,12 @@
 
 use aspen_api::cluster::{
     AddLearner, AddPeer, BackupPart, ChangeMembership, ClusterMember, ClusterStateResult, Done,
-    ExpungeNode, Faculty, GetClusterState, GetClusterTicket, GetHealth, GetLeader, GetMembers,
-    GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthReason, HealthResult, HealthStatus,
-    InitCluster, LeaderResult, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
-    PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveLearner, ReplicationProgress,
-    SnapshotResult, TicketResult, TransferLeader, TriggerSnapshot,
+    ExpungeNode, GetClusterState, GetClusterTicket, GetHealth, GetLeader, GetMembers, GetMetrics,
+    GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck, HealthReason, HealthResult, HealthStatus,
+    InitCluster, LeaderResult, ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult,
+    Ping, Pong, PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveLearner,
+    ReplicationProgress, RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList,
+    TransferLeader, TriggerSnapshot,
 };
 use aspen_api::codec::Wire;
 use aspen_api::kv::{
@@ -126,7 +127,7 @@ fn node_samples() -> Vec<Sample> {
         uptime_seconds: 300,
         is_initialized: true,
         membership_node_count: 3,
-        reasons: vec![HealthReason { prevents: Some(Faculty::Writable), text: "why".into() }],
+        reasons: vec![HealthReason { prevents: Some(HealthCheck::Writable), text: "why".into() }],
     };
     let metrics = RaftMetricsResult {
         node_id,
@@ -193,8 +194,18 @@ fn member_samples() -> Vec<Sample> {
                 bytes: Bytes::from_static(b"x"),
             },
         ),
+        Sample::of(
+            ListTokenKeys { after: Some(token_key().key) },
+            TokenKeyList { keys: vec![token_key()] },
+        ),
+        Sample::of(RevokeTokenKey { key: token_key().key }, Done {}),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
     ]
+}
+
+fn token_key() -> TokenKey {
+    let key = EntityId([0xee; 32]);
+    TokenKey { key, node_id: MemberId(3), added_ms: 300, is_member: true, is_revoked: false }
 }
 
 fn transaction() -> Transact {

@@ -9,10 +9,12 @@ use aspen_api::kv::{Compact, Lifetime, WriteOperation};
 use aspen_api::service::{BoxFuture, Member};
 use aspen_api::{
     ApiError, ClientId, ErrorCode, Key, KeyValueStore, LogTime, MemberId, RequestId, Revision,
-    UnixMillis,
+    Scope, UnixMillis,
 };
 use aspen_kv::{MemoryStore, ReplicatedState, Store};
-use aspen_table::{AnyStore, Hex, Only, Scan, Table, Transactor, Txn, Update, check_tables};
+use aspen_table::{
+    AnyStore, Column, Hex, Only, Scan, Table, Transactor, Txn, Update, check_tables,
+};
 use bytes::Bytes;
 
 const COUNTS: Table<String, u64> = Table::new("counts", "_sys:count/{}");
@@ -93,6 +95,27 @@ fn tables_that_share_keys_or_are_not_reserved_are_refused() {
         let other = Table::<String, u64>::new(name, pattern);
         assert!(check_tables(&[&COUNTS, &other]).unwrap_err().contains(why), "{pattern}");
     }
+}
+
+#[test]
+fn a_node_refuses_readers_without_columns_and_columns_with_one_name() {
+    const COUNT: Column<String, u64> = Column::number("count", |_, count| *count);
+    const BLIND: Table<String, u64> = COUNTS.readers(Scope::Repos, |name, _| name);
+    const TWICE: Table<String, u64> = COUNTS.columns(&[COUNT, COUNT]);
+    assert!(check_tables(&[&BLIND]).unwrap_err().contains("no columns"));
+    assert!(check_tables(&[&TWICE]).unwrap_err().contains("share a name"));
+}
+
+#[test]
+fn the_first_parts_of_a_key_are_whole_names() {
+    let range = |parts: &[&str]| {
+        let parts: Vec<Key> = parts.iter().map(|part| part.parse().unwrap()).collect();
+        aspen_table::AnyTable::range(&RUNS, &parts)
+    };
+    let has = |parts: &[&str], key: &str| range(parts).unwrap().contains(key.as_bytes());
+    assert!(has(&["a"], "_sys:run/a/1") && !has(&["a"], "_sys:run/ab/1"));
+    assert!(has(&["a", "1"], "_sys:run/a/1") && !has(&["a", "1"], "_sys:run/a/12"));
+    assert!(range(&["a/b"]).is_err() && range(&["a", "1", "2"]).is_err());
 }
 
 #[tokio::test]
@@ -208,7 +231,7 @@ impl Member for FullDisk {
         UnixMillis(1)
     }
 
-    fn ensure_room(&self) -> Result<(), ApiError> {
+    fn check_disk_space(&self) -> Result<(), ApiError> {
         Err(ApiError::new(ErrorCode::DiskFull, "full"))
     }
 

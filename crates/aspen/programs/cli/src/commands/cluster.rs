@@ -12,10 +12,10 @@ use std::path::PathBuf;
 
 use aspen_api::MemberId;
 use aspen_api::cluster::{
-    AddLearner, AddPeer, ChangeMembership, ClusterMember, ClusterStateResult, ExpungeNode, Faculty,
-    GetClusterTicket, GetHealth, GetMetrics, GetRaftMetrics, HealthReason, HealthResult,
-    InitCluster, Machine, MembersResult, PromoteLearner, RaftMetricsResult, RemoveLearner,
-    TransferLeader, TriggerSnapshot,
+    AddLearner, AddPeer, ChangeMembership, ClusterMember, ClusterStateResult, ExpungeNode,
+    GetClusterTicket, GetHealth, GetMetrics, GetRaftMetrics, HealthCheck, HealthReason,
+    HealthResult, InitCluster, Machine, MembersResult, PromoteLearner, RaftMetricsResult,
+    RemoveLearner, TransferLeader, TriggerSnapshot,
 };
 use aspen_client::Client;
 use clap::{Args, Subcommand};
@@ -27,6 +27,10 @@ use self::change::{DryRun, is_member, votes};
 use self::one_node::ask;
 use crate::outcome::{Failure, Outcome};
 use crate::values::parse_addr;
+
+/// What `expunge` leaves to do.
+const KEY_STAYS: &str = "tokens that this node's key signs stay valid. If others may have its disk, find the key with \
+                         `aspen-cli token keys` and run `aspen-cli token revoke-key KEY`";
 
 /// Chooses the member to ask.
 #[derive(Debug, Args)]
@@ -158,7 +162,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   aspen-cli cluster expunge 3
-  aspen-cli cluster expunge 3 --force    also if it lives")]
+  aspen-cli cluster expunge 3 --force    also if it lives
+
+Its tokens stay valid. If the machine was stolen, also run `aspen-cli token revoke-key`.")]
     Expunge {
         /// The member's number.
         node_id: MemberId,
@@ -282,7 +288,9 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<Outc
                 return change::without(client, node_id).await;
             }
             let is_made = |nodes: &[ClusterMember]| !is_member(nodes, node_id);
-            change::make(client, ExpungeNode { node_id }, is_made).await
+            let mut outcome = change::make(client, ExpungeNode { node_id }, is_made).await?;
+            let notes: Vec<_> = outcome.note.take().into_iter().chain([KEY_STAYS.into()]).collect();
+            Ok(outcome.with_note(notes.join("\n")))
         }
         ClusterCommand::UpdatePeer { node_id, addr, at } => {
             ask(client, at.node, AddPeer { node_id, addr }).await?;
@@ -416,9 +424,9 @@ fn health(health: &HealthResult, machine: Option<&str>) -> Outcome {
         "endpoint_id": health.entity_id.to_string(),
         "uptime_seconds": health.uptime_seconds,
         "is_initialized": health.is_initialized,
-        "is_alive": health.can(Faculty::Alive),
-        "is_readable": health.can(Faculty::Readable),
-        "is_writable": health.can(Faculty::Writable),
+        "is_alive": health.can(HealthCheck::Alive),
+        "is_readable": health.can(HealthCheck::Readable),
+        "is_writable": health.can(HealthCheck::Writable),
         "membership_node_count": health.membership_node_count,
         "reasons": health.reasons.iter().map(reason_json).collect::<Vec<_>>(),
     });
@@ -430,23 +438,24 @@ fn health(health: &HealthResult, machine: Option<&str>) -> Outcome {
     let (number, uptime) = (health.raft_node_id, health.uptime_seconds);
     let machine = machine.map(|machine| format!(" ({machine})")).unwrap_or_default();
     let mut text = format!("node {number}{machine} is {status}, {place}, and runs for {uptime} s");
-    for faculty in Faculty::ALL {
-        let is_able = if health.can(*faculty) { "yes" } else { "no" };
-        text.push_str(&format!("\n{}\t{is_able}", faculty.name()));
+    for health_check in HealthCheck::ALL {
+        let is_able = if health.can(*health_check) { "yes" } else { "no" };
+        text.push_str(&format!("\n{}\t{is_able}", health_check.name()));
     }
     for reason in &health.reasons {
-        let prevented = reason.prevents.map(|faculty| format!("not {}: ", faculty.name()));
+        let prevented =
+            reason.prevents.map(|health_check| format!("not {}: ", health_check.name()));
         text.push_str(&format!("\n  {}{}", prevented.unwrap_or_default(), reason.text));
     }
     let outcome = Outcome::new(json, text);
-    match health.can(Faculty::Writable) {
+    match health.can(HealthCheck::Writable) {
         true => outcome,
         false => outcome.negative(),
     }
 }
 
 fn reason_json(reason: &HealthReason) -> Value {
-    json!({ "prevents": reason.prevents.map(Faculty::name), "text": reason.text })
+    json!({ "prevents": reason.prevents.map(HealthCheck::name), "text": reason.text })
 }
 
 fn metrics(metrics: &RaftMetricsResult) -> Outcome {
@@ -574,7 +583,7 @@ mod tests {
             uptime_seconds: 9,
             is_initialized: true,
             membership_node_count: 3,
-            reasons: vec![reason(Some(Faculty::Readable))],
+            reasons: vec![reason(Some(HealthCheck::Readable))],
         };
         assert_eq!(health(&result, Some("db")).exit, Exit::Failed);
         let text = "node 1 (db) is unhealthy, is in a cluster of 3 nodes, and runs for 9 s\n\
@@ -584,7 +593,7 @@ mod tests {
             health(&result, Some("db")).json["reasons"],
             json!([{ "prevents": "readable", "text": "why" }])
         );
-        result.reasons = vec![reason(Some(Faculty::Writable))];
+        result.reasons = vec![reason(Some(HealthCheck::Writable))];
         assert_eq!(health(&result, Some("db")).exit, Exit::Failed, "reads are served");
         (result.status, result.reasons) = (HealthStatus::Degraded, vec![reason(None)]);
         let outcome = health(&result, Some("db"));

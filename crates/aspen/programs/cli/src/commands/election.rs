@@ -13,7 +13,7 @@ use aspen_coordination::lock::{Held, LockResult};
 use clap::{Args, Subcommand};
 use net_types::visible;
 
-use super::guarded::{self, Acquired, Alone, HoldOptions, Lease, WaitOptions};
+use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, WaitOptions};
 use super::held::{acquired, changed, held_json};
 use crate::outcome::{Failure, Outcome, Text};
 
@@ -33,7 +33,7 @@ The command finds the election's name in ASPEN_LOCK and the fencing token in ASP
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         note: String,
         #[command(flatten)]
-        options: Box<HoldOptions>,
+        options: Box<LeaseOptions>,
     },
     /// Print what the leader tells, or its name. Exit code 3 if there is no leader.
     #[command(after_help = "Example:\n  psql -h $(aspen-cli election leader primary)")]

@@ -13,11 +13,11 @@ use aspen_forge::RepoName;
 use aspen_forge::limits::MAX_COMMENT_BYTES;
 
 use crate::input;
-use crate::outcome::{Exit, Failure};
+use crate::outcome::Failure;
 
 /// A failure of git or of a file on this machine.
 pub(super) fn failed(message: impl Into<String>) -> Failure {
-    Failure { exit: Exit::Failed, code: Exit::Failed.name(), message: message.into() }
+    Failure::other(message)
 }
 
 /// Runs the user's git in the current folder. Its output is captured, since it may quote a server.

@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use aspen_api::{ApiError, Key};
 use aspen_client::{Client, Renewal};
+use net_commands::Printer;
 use tokio::time::Instant;
 
-pub(crate) use options::{HoldOptions, WaitOptions, own_name, parse_ttl};
+pub(crate) use options::{LeaseOptions, WaitOptions, own_name, parse_ttl};
 pub(crate) use process::Process;
 pub(crate) use signals::Signals;
 
 use crate::outcome::{Exit, Failure, Outcome, Text};
-use crate::print::Printer;
 
 /// Time for an interrupted process to release what it may hold.
 const GIVE_UP: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ pub(super) enum Alone {
 pub(super) async fn run<L: Lease>(
     client: &Client,
     lease: &L,
-    options: &HoldOptions,
+    options: &LeaseOptions,
     alone: Alone,
 ) -> Result<Outcome, Failure> {
     let mut signals = Signals::listen()?;
@@ -108,7 +108,7 @@ pub(super) async fn run<L: Lease>(
     let result = match options.command.split_first() {
         None if alone == Alone::Return => return Ok(outcome),
         None => {
-            Printer::new(options.json, false).outcome(&outcome);
+            outcome.print(&Printer::new(options.json));
             tokio::select! {
                 why = held.keep() => Err(lost(lease, &why, None)),
                 _ = signals.next_code() => Ok(Outcome { text: Text::Written, ..outcome }),
@@ -164,7 +164,7 @@ fn lost<L: Lease>(lease: &L, why: &str, code: Option<u8>) -> Failure {
 async fn acquire<L: Lease>(
     client: &Client,
     lease: &L,
-    options: &HoldOptions,
+    options: &LeaseOptions,
 ) -> Result<(Acquired, Option<Renewal>), ApiError> {
     let ask = async |timeout_ms| {
         let asked = Instant::now();

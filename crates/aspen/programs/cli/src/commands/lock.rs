@@ -7,7 +7,7 @@ use aspen_client::Client;
 use aspen_coordination::lock::{Held, LockAcquire, LockRelease, LockRenew, LockStatus};
 use clap::Subcommand;
 
-use super::guarded::{self, Acquired, Alone, HoldOptions, Lease, parse_ttl};
+use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
 use super::held::{acquired, changed, status};
 use crate::outcome::{Failure, Outcome};
 
@@ -29,7 +29,7 @@ ASPEN_FENCE as a condition, so that a command that lost the lock cannot write:
         /// The lock's name.
         name: Key,
         #[command(flatten)]
-        options: Box<HoldOptions>,
+        options: Box<LeaseOptions>,
     },
     /// Renew a lock: its time starts again. Exit code 1 if it has ended.
     #[command(after_help = "Example:\n  aspen-cli lock renew deploy 812 --ttl 10min")]

@@ -1,5 +1,5 @@
-//! `log`, `blob`, `transfer`, `daemon`, `deck`, `rpc`, and those of operators: the commands that `net-mesh` has
-//! too.
+//! `log`, `blob`, `transfer`, `daemon`, `deck`, `rpc`, and the operator commands: the commands that `net-mesh`
+//! has too.
 //!
 //! A client of a cluster first asks a member for access, with its token. The member then answers its node about
 //! everything.
@@ -12,11 +12,11 @@ pub(crate) mod words;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_api::MemberId;
 use aspen_api::cluster::{ClusterMember, GetMembers};
+use aspen_api::{ErrorCode, MemberId};
 use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, Want};
+use aspen_logs::{ClusterLogs, Intent, is_internal};
 use clap::{Args, Subcommand};
 use net_blobs::Blobs;
 use net_commands::admin::AdminCommand;
@@ -32,7 +32,8 @@ use net_commands::{Mesh, Printer};
 use net_redex::Gate;
 use serde_json::Value;
 
-use crate::outcome::{Failure, Outcome, Text};
+use crate::commands::TokenSource;
+use crate::outcome::{Exit, Failure, Outcome, Text};
 
 /// Commands about what nodes store and run beside the cluster's keys.
 #[derive(Debug, Subcommand)]
@@ -120,20 +121,42 @@ pub(crate) struct Audit {
     globals: Globals,
 }
 
-pub(super) async fn run(client: &Client, command: MeshCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(
+    client: &Client,
+    token: &TokenSource,
+    command: MeshCommand,
+) -> Result<Outcome, Failure> {
     match command {
         MeshCommand::Log(shared) => {
             let logs = ClusterLogs::open(client, wants::of_log(&shared.command)?).await?;
             let (mesh, printer) = shared.reach(client, logs.gate()).await?;
-            run_log(&mesh, &shared.command, &printer).await?;
+            match (run_log(&mesh, &shared.command, &printer).await, &shared.command) {
+                (Err(failure), LogCommand::Append(append))
+                    if failure.exit == Exit::Denied && !is_internal(&append.log) =>
+                {
+                    ClusterLogs::open(client, wants::of_log(&shared.command)?).await?;
+                    let what = format!("append to the log {}", append.log);
+                    return Err(lost_access(
+                        &what,
+                        "See which events it has, and append the others",
+                    ));
+                }
+                (done, _) => done?,
+            }
         }
         MeshCommand::Daemon(shared) => {
             let mut wants = wants::of_daemon(&shared.command)?;
-            let mut logs = ClusterLogs::open(client, wants.clone()).await?;
+            let mut logs = match (ClusterLogs::open(client, wants.clone()).await, &shared.command) {
+                // The member then lists only the daemons that the client has asked for.
+                (Err(error), DaemonCommand::Ls) if error.code == ErrorCode::Forbidden => {
+                    ClusterLogs::open(client, wants::own_daemons(token).ok_or(error)?).await?
+                }
+                (opened, _) => opened?,
+            };
             if let DaemonCommand::Update { name, .. } = &shared.command {
                 // The new program reads and writes what the old one did.
                 let shown = logs.daemons().show(name).await;
-                let settings = shown.map_err(net_commands::Failure::from)?.settings;
+                let settings = shown?.settings;
                 wants.extend(wants::of_program(&settings.inputs, settings.output.as_deref())?);
                 logs = ClusterLogs::open(client, wants).await?;
             }
@@ -153,14 +176,14 @@ pub(super) async fn run(client: &Client, command: MeshCommand) -> Result<Outcome
             run_daemon(&mesh, &shared.command, &printer).await?;
         }
         MeshCommand::Rpc(shared) => {
-            let logs = ClusterLogs::open(client, vec![Want::Ask {}]).await?;
+            let logs = ClusterLogs::open(client, vec![Intent::Ask {}]).await?;
             let (mesh, printer) = shared.reach(client, logs.gate()).await?;
             run_rpc(&mesh, &shared.command, &printer).await?;
         }
         MeshCommand::Blob(shared) => blobs::run(client, shared).await?,
         MeshCommand::Transfer(shared) => blobs::run_transfer(client, shared).await?,
         MeshCommand::Deck { json, timeout } => {
-            let logs = ClusterLogs::open(client, vec![Want::Operate {}]).await?;
+            let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
             let mesh = Mesh::new(client.node().clone(), logs.gate(), Some(timeout));
             run_deck(&mesh, "aspen-cli", &Printer::new(json)).await?;
         }
@@ -171,6 +194,12 @@ pub(super) async fn run(client: &Client, command: MeshCommand) -> Result<Outcome
     }
     // The command has printed its results itself.
     Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") })
+}
+
+/// The failure of a command that a member has let in and then refused, although its token is still valid.
+fn lost_access(what: &str, advice: &str) -> Failure {
+    let why = "the member no longer knows this client, most likely because it has restarted";
+    Failure::not_connected(format!("cannot {what}: {why}. {advice}"))
 }
 
 impl<C: Subcommand> Shared<C> {
@@ -191,7 +220,7 @@ impl Globals {
         gate: impl Into<Gate>,
     ) -> Result<(Mesh, Printer), Failure> {
         let mut mesh = Mesh::new(client.node().clone(), gate, None);
-        mesh.timeout = self.timeout;
+        (mesh.timeout, mesh.work_time) = (self.timeout, Some(self.timeout));
         let told = client.send(GetMembers { asker: None }).await?;
         let number = |member: &ClusterMember| member.node_id.0.to_string();
         let id = |member: &ClusterMember| member.addr.entity_id.node_id().to_string();

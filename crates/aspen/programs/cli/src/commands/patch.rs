@@ -3,7 +3,7 @@
 use aspen_ci::requests::ListRuns;
 use aspen_ci::{RunStatus, RunSummary};
 use aspen_client::Client;
-use aspen_forge::requests::{GetPatchDiff, GetPatchStatus, OpenPatch, Place, Remark, Step};
+use aspen_forge::requests::{FileLine, GetPatchDiff, GetPatchStatus, OpenPatch, Remark, Step};
 use aspen_forge::{Branch, RefName, RepoName, ReviewKind, State, Strategy, visible_code};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -97,7 +97,7 @@ Examples:
         comment: CommentArguments,
         /// The line that the comment is about.
         #[arg(long, value_name = "PATH:LINE", value_parser = parse_place, conflicts_with_all = ["edit", "remove"])]
-        line: Option<Place>,
+        line: Option<FileLine>,
     },
     /// Approve a patch. The next push to its branch ends the approval.
     #[command(after_help = "\
@@ -155,10 +155,10 @@ struct MergeArguments {
     delete_branch: bool,
 }
 
-fn parse_place(text: &str) -> Result<Place, &'static str> {
-    let place = text
-        .rsplit_once(':')
-        .and_then(|(path, line)| Some(Place { path: path.to_owned(), line: line.parse().ok()? }));
+fn parse_place(text: &str) -> Result<FileLine, &'static str> {
+    let place = text.rsplit_once(':').and_then(|(path, line)| {
+        Some(FileLine { path: path.to_owned(), line: line.parse().ok()? })
+    });
     place.ok_or("write a file and a line, such as src/main.rs:42")
 }
 

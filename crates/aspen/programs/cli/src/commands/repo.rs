@@ -5,7 +5,7 @@ pub(super) mod remote;
 
 use std::time::Duration;
 
-use aspen_api::{ClusterTicket, NamedRight, Scope};
+use aspen_api::{ClusterTicket, ErrorCode, NamedRight, Scope};
 use aspen_auth::{Capability, Token};
 use aspen_client::Client;
 use aspen_forge::requests::{
@@ -22,7 +22,7 @@ use super::TokenSource;
 use super::forge::{addresses, clone_url, fields, repo_or_origin};
 use super::held::shown_time;
 use super::token::parse_life;
-use crate::outcome::{Failure, Outcome, Text};
+use crate::outcome::{Exit, Failure, Outcome, Text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RepoCommand {
@@ -312,7 +312,11 @@ fn warning(Repo { settings, name, .. }: &Repo) -> Option<String> {
 async fn create(client: &Client, name: RepoName, settings: Settings) -> Result<Outcome, Failure> {
     // The addresses come first, so that a failure leaves no repository behind.
     let addresses = addresses(client).await?;
-    let repo = client.send(CreateRepo { name, settings: settings.into() }).await?;
+    let created = client.send(CreateRepo { name, settings: settings.into() }).await;
+    let repo = created.map_err(|error| match error.code {
+        ErrorCode::Conflict => Failure::new(Exit::Exists, error.message),
+        _ => error.into(),
+    })?;
     let url = clone_url(addresses.first().map_or("", String::as_str), &repo.name);
     let steps = format!(
         "created {}. Next steps:\n  aspen-cli repo login    once on each machine\n  git clone {url}\n\

@@ -11,7 +11,7 @@ use aspen_coordination::rwlock::{
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::guarded::{self, Acquired, Alone, HoldOptions, Lease, parse_ttl};
+use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
 use super::held::{acquired, changed, held_text, holder_fields};
 use crate::outcome::{Failure, Outcome};
 use crate::values::json_value;
@@ -27,7 +27,7 @@ Examples:
         /// The lock's name.
         name: Key,
         #[command(flatten)]
-        options: Box<HoldOptions>,
+        options: Box<LeaseOptions>,
     },
     /// Acquire a lock alone, and hold it while a command runs. Later readers wait behind a waiting writer.
     #[command(after_help = "\
@@ -38,7 +38,7 @@ Examples:
         /// The lock's name.
         name: Key,
         #[command(flatten)]
-        options: Box<HoldOptions>,
+        options: Box<LeaseOptions>,
     },
     /// Renew a lock: its time starts again. Exit code 1 if it has ended.
     #[command(
@@ -110,7 +110,7 @@ pub(super) async fn run(client: &Client, command: RwLockCommand) -> Result<Outco
 async fn hold(
     client: &Client,
     name: Key,
-    options: &HoldOptions,
+    options: &LeaseOptions,
     is_write: bool,
 ) -> Result<Outcome, Failure> {
     let (holder, ttl_ms) = (options.holder_for_later()?, options.ttl_ms());

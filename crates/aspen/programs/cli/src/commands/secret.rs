@@ -7,13 +7,13 @@ use aspen_secrets::Operation;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::secrets_call::{Answer, Secrets, TokenSource};
+use super::secrets_call::{Secrets, SecretsResponse, TokenSource};
 use crate::outcome::{Failure, Outcome, Text};
 pub(super) use fields::shown;
 
 /// Which secret.
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct SecretPath {
     /// The secret's path, such as app/db.
     path: String,
     /// The mount: an engine "kv" of version 2.
@@ -21,7 +21,7 @@ pub(crate) struct Place {
     mount: String,
 }
 
-impl Place {
+impl SecretPath {
     fn under(&self, kind: &str) -> String {
         under(&self.mount, kind, &self.path)
     }
@@ -57,7 +57,7 @@ Examples:
   aspen-cli secret put app/db user=app --if-version 0      only if there is no such secret")]
     Put {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         #[command(flatten)]
         fields: Fields,
     },
@@ -65,7 +65,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen-cli secret patch app/db password=@password.txt")]
     Patch {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         #[command(flatten)]
         fields: Fields,
     },
@@ -77,7 +77,7 @@ Examples:
   export PGPASSWORD=$(aspen-cli secret get app/db --field password)")]
     Get {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         /// Print this version [default: the newest]
         #[arg(long)]
         version: Option<u64>,
@@ -102,7 +102,7 @@ Examples:
   aspen-cli secret delete app/db --versions 1,2")]
     Delete {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         /// Versions [default: the newest]
         #[arg(long, value_delimiter = ',')]
         versions: Vec<u64>,
@@ -111,7 +111,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen-cli secret undelete app/db --versions 1")]
     Undelete {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         /// Versions.
         #[arg(long, value_delimiter = ',', required = true)]
         versions: Vec<u64>,
@@ -120,7 +120,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen-cli secret destroy app/db --versions 1")]
     Destroy {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         /// Versions.
         #[arg(long, value_delimiter = ',', required = true)]
         versions: Vec<u64>,
@@ -129,7 +129,7 @@ Examples:
     #[command(after_help = "Example:\n  aspen-cli secret rm app/db")]
     Rm {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
     },
     /// Print the versions of a secret and its settings, or change them.
     #[command(after_help = "\
@@ -138,7 +138,7 @@ Examples:
   aspen-cli secret metadata app/db --max-versions 3 --set owner=web --delete-after 720h")]
     Metadata {
         #[command(flatten)]
-        place: Place,
+        place: SecretPath,
         #[command(flatten)]
         changes: MetadataChanges,
     },
@@ -231,14 +231,14 @@ pub(super) async fn run(
 const COPIES: &str = "later backups will not have the value. Earlier backups keep it encrypted, and so do old files \
                       in the data folders until the nodes replace them. If it has leaked, change it at its source";
 
-fn done(place: &Place, what: &str) -> Outcome {
+fn done(place: &SecretPath, what: &str) -> Outcome {
     Outcome::new(json!({ "status": "success", "path": place.path }), what)
 }
 
 async fn write(
     secrets: &Secrets<'_>,
     operation: Operation,
-    place: &Place,
+    place: &SecretPath,
     fields: &Fields,
 ) -> Result<Outcome, Failure> {
     let mut arguments = json!({ "data": fields::parse(&fields.fields)? });
@@ -276,7 +276,7 @@ pub(super) async fn read(
     }
 }
 
-fn refusal(answer: &Answer, path: &str) -> Failure {
+fn refusal(answer: &SecretsResponse, path: &str) -> Failure {
     match answer.is_missing() {
         true => Failure::not_found(format!("there is no secret {path}, or no such version")),
         false => answer.failure(path),
@@ -285,7 +285,7 @@ fn refusal(answer: &Answer, path: &str) -> Failure {
 
 /// Fails if there is no such secret, which a change alone does not tell. A token that may not read metadata
 /// skips this check.
-async fn check_exists(secrets: &Secrets<'_>, place: &Place) -> Result<(), Failure> {
+async fn check_exists(secrets: &Secrets<'_>, place: &SecretPath) -> Result<(), Failure> {
     let about = secrets.ask(Operation::Read, &place.under("metadata"), json!({})).await?;
     match about.is_missing() {
         true => Err(Failure::not_found(format!("there is no secret {}", place.path))),
@@ -295,7 +295,7 @@ async fn check_exists(secrets: &Secrets<'_>, place: &Place) -> Result<(), Failur
 
 async fn change(
     secrets: &Secrets<'_>,
-    place: &Place,
+    place: &SecretPath,
     kind: &str,
     versions: &[u64],
     what: &str,
@@ -308,7 +308,7 @@ async fn change(
 
 async fn metadata(
     secrets: &Secrets<'_>,
-    place: &Place,
+    place: &SecretPath,
     changes: &MetadataChanges,
 ) -> Result<Outcome, Failure> {
     let path = place.under("metadata");

@@ -65,8 +65,8 @@ pub(crate) struct Secrets<'c> {
     token: Option<SecretText>,
 }
 
-/// An answer, also one that refuses.
-pub(crate) struct Answer {
+/// A response, which may be a refusal.
+pub(crate) struct SecretsResponse {
     status: u32,
     /// What Vault has in `data`; `null` without any.
     pub(crate) data: Value,
@@ -84,7 +84,7 @@ impl<'c> Secrets<'c> {
         operation: Operation,
         path: &str,
         arguments: Value,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<SecretsResponse, Failure> {
         let call = SecretsCall {
             operation,
             path: path.to_owned(),
@@ -96,7 +96,7 @@ impl<'c> Secrets<'c> {
         let reply = self.client.send(call).await?;
         if reply.content_type.is_some() {
             let data = Value::String(reply.body.expose().to_owned());
-            return Ok(Answer { status: reply.status, data, errors: String::new() });
+            return Ok(SecretsResponse { status: reply.status, data, errors: String::new() });
         }
         let mut body = match reply.body.expose() {
             "" => Value::Null,
@@ -108,7 +108,7 @@ impl<'c> Secrets<'c> {
         };
         let errors = body["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let errors = errors.collect::<Vec<_>>().join("; ");
-        Ok(Answer { status: reply.status, data: body["data"].take(), errors })
+        Ok(SecretsResponse { status: reply.status, data: body["data"].take(), errors })
     }
 
     /// Like [`Secrets::ask`], but a refusal is a failure.
@@ -136,7 +136,7 @@ impl<'c> Secrets<'c> {
     }
 }
 
-impl Answer {
+impl SecretsResponse {
     pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn refusals_have_exit_codes() {
         let exit = |status, errors: &str| {
-            let answer = Answer { status, data: Value::Null, errors: errors.to_owned() };
+            let answer = SecretsResponse { status, data: Value::Null, errors: errors.to_owned() };
             let failure = answer.failure("secret/data/a");
             assert!(!failure.message.is_empty());
             failure.exit

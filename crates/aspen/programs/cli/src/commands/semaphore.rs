@@ -11,7 +11,7 @@ use aspen_coordination::semaphore::{
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::guarded::{self, Acquired, Alone, HoldOptions, Lease, parse_ttl};
+use super::guarded::{self, Acquired, Alone, Lease, LeaseOptions, parse_ttl};
 use super::held::shown_time;
 use crate::dates::date_ms;
 use crate::outcome::{Failure, Outcome, Text};
@@ -35,7 +35,7 @@ Examples:
         #[arg(long, value_name = "NUMBER", default_value_t = 1)]
         permits: u64,
         #[command(flatten)]
-        options: Box<HoldOptions>,
+        options: Box<LeaseOptions>,
     },
     /// Renew permits: their time starts again. Exit code 1 if they have ended.
     #[command(after_help = "Example:\n  aspen-cli semaphore renew builds --holder me --ttl 10min")]

@@ -1,19 +1,22 @@
-//! `token`. All but `revoke` work without a cluster.
+//! `token`. `create`, `show` and `delegate` work without a cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::cluster::{ListTokenKeys, RevokeTokenKey, TokenKey};
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::Client;
 use aspen_secrets::RevokeToken;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use net_console::Table;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
 use net_crypto::{KeyFile, load_key_file};
-use net_types::UnixMillis;
+use net_types::{EntityId, UnixMillis};
 use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
+use crate::commands::job::show::table;
 use crate::outcome::{Failure, Outcome};
 use crate::token::token_from;
 
@@ -32,12 +35,27 @@ Example:
         /// The token's text, or a file that only you can read with it.
         token: String,
     },
+    /// List the keys that sign tokens: those of members and of former members. Needs the capability `admin`.
+    #[command(after_help = "Example:\n  aspen-cli token keys")]
+    Keys,
+    /// Revoke the key of a former member, and all tokens that it has signed. This cannot be undone. Needs the
+    /// capability `admin`.
+    #[command(after_help = "\
+Use it after a machine was stolen, or before you give its disk away. `token show` prints the key of a token as
+its issuer.
+
+Example:
+  aspen-cli token revoke-key <64 hex>")]
+    RevokeKey {
+        /// The key, as `token keys` prints it.
+        key: EntityId,
+    },
 }
 
 /// What needs no cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OfflineTokenCommand {
-    /// Create a token with a root key. Needs no connection.
+    /// Create a token with the key of any member. It stays valid when that member leaves. Needs no connection.
     #[command(after_help = "\
 Examples:
   aspen-cli token create --key-file data/node_key --capability read:app/ --expires-in 30d
@@ -129,7 +147,7 @@ fn key_file(issue: &Issue) -> Result<KeyFile, Failure> {
     }
 }
 
-/// A token of the key's owner: a root's, or one that rests on `parent`, which it does not outlive.
+/// A token of the key's owner: a root's, or a token delegated from `parent`, which it does not outlive.
 fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
     let KeyFile { keypair, is_readable_by_others, .. } = key_file(issue)?;
     let issued_at = net_clock::now().seconds();
@@ -240,7 +258,47 @@ fn inspected(token: &Token) -> Outcome {
     }
 }
 
-pub(crate) async fn revoke(client: &Client, given: &str) -> Result<Outcome, Failure> {
+pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcome, Failure> {
+    match command {
+        TokenCommand::Offline(command) => offline(&command),
+        TokenCommand::Revoke { token } => revoke(client, &token).await,
+        TokenCommand::Keys => keys(client).await,
+        TokenCommand::RevokeKey { key } => {
+            client.send(RevokeTokenKey { key }).await?;
+            let json = json!({ "status": "success", "key": key.to_string() });
+            Ok(Outcome::new(json, key.to_string()))
+        }
+    }
+}
+
+async fn keys(client: &Client) -> Result<Outcome, Failure> {
+    let (mut pages, mut keys) = (client.pages(ListTokenKeys { after: None }), Vec::new());
+    while let Some(page) = pages.next().await {
+        keys.extend(page?.keys);
+    }
+    keys.sort_by_key(|key| key.added_ms);
+    let state = |key: &TokenKey| match (key.is_revoked, key.is_member) {
+        (true, _) => "revoked",
+        (false, true) => "member",
+        (false, false) => "former",
+    };
+    let json = keys.iter().map(|key| {
+        json!({
+            "key": key.key.to_string(),
+            "node_id": key.node_id.0,
+            "state": state(key),
+            "added_ms": key.added_ms,
+        })
+    });
+    let mut rows = Table::new(&["NODE", "STATE", "ADDED", "KEY"]);
+    for key in &keys {
+        let added = date(key.added_ms / 1_000);
+        rows.row([key.node_id.to_string(), state(key).to_owned(), added, key.key.to_string()]);
+    }
+    Ok(table(json!({ "count": keys.len(), "keys": json.collect::<Vec<_>>() }), &rows, "no keys"))
+}
+
+async fn revoke(client: &Client, given: &str) -> Result<Outcome, Failure> {
     let token = token_from("TOKEN", given)?;
     let until = token.claims().expires_at.saturating_add(2 * TOKEN_CLOCK_SKEW.as_secs());
     let id = token.id().to_string();

@@ -1,5 +1,5 @@
-//! `top`: how the cluster is, again and again in a terminal. A member makes the report; it is the one that the
-//! status page shows.
+//! `top`: how the cluster is, again and again in a terminal. A member makes the report; the status page shows
+//! the same report.
 
 use std::time::Duration;
 

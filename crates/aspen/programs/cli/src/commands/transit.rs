@@ -14,7 +14,7 @@ use crate::outcome::{Exit, Failure, Outcome, Text};
 
 /// Which key.
 #[derive(Debug, Args)]
-pub(crate) struct KeyPlace {
+pub(crate) struct KeyPath {
     /// The key's name.
     name: String,
     /// The mount: an engine "transit".
@@ -22,7 +22,7 @@ pub(crate) struct KeyPlace {
     mount: String,
 }
 
-impl KeyPlace {
+impl KeyPath {
     fn under(&self, kind: &str) -> String {
         format!("{}/{kind}/{}", self.mount.trim_matches('/'), self.name)
     }
@@ -75,7 +75,7 @@ Examples:
   aspen-cli transit create releases --type ed25519      signs")]
     Create {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         /// The type: the last two sign, the others encrypt.
         #[arg(long = "type", value_enum, default_value = "aes256-gcm96")]
         kind: KeyType,
@@ -94,13 +94,13 @@ Examples:
     #[command(after_help = "Example:\n  aspen-cli transit show orders")]
     Show {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
     },
     /// Add a new version of a key. Older ones still decrypt and verify.
     #[command(after_help = "Example:\n  aspen-cli transit rotate orders")]
     Rotate {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
     },
     /// Encrypt standard input, at most 32 KiB.
     #[command(after_help = "\
@@ -110,7 +110,7 @@ Example:
   aspen-cli transit encrypt orders < plain.txt > cipher.txt")]
     Encrypt {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         #[command(flatten)]
         bound: Bound,
     },
@@ -118,7 +118,7 @@ Example:
     #[command(after_help = "Example:\n  aspen-cli transit decrypt orders < cipher.txt")]
     Decrypt {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         #[command(flatten)]
         bound: Bound,
     },
@@ -126,7 +126,7 @@ Example:
     #[command(after_help = "Example:\n  aspen-cli transit rewrap orders < cipher.txt > new.txt")]
     Rewrap {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         #[command(flatten)]
         bound: Bound,
     },
@@ -136,7 +136,7 @@ Example:
     )]
     Sign {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
     },
     /// Verify a signature of standard input. Exit code 1 if it is invalid.
     #[command(after_help = "\
@@ -144,7 +144,7 @@ Example:
   aspen-cli transit verify releases \"$(cat SHA256SUMS.sig)\" < SHA256SUMS")]
     Verify {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         /// The signature that "transit sign" printed.
         signature: String,
     },
@@ -157,7 +157,7 @@ Example:
   aspen-cli transit datakey orders")]
     Datakey {
         #[command(flatten)]
-        key: KeyPlace,
+        key: KeyPath,
         #[command(flatten)]
         bound: Bound,
         /// Print only the encrypted key.
@@ -249,7 +249,7 @@ async fn field(
     Ok(Outcome::new(answer, text))
 }
 
-async fn decrypt(secrets: &Secrets<'_>, key: &KeyPlace, bound: &Bound) -> Result<Outcome, Failure> {
+async fn decrypt(secrets: &Secrets<'_>, key: &KeyPath, bound: &Bound) -> Result<Outcome, Failure> {
     let arguments = bound.add_to(json!({ "ciphertext": text_input()? }));
     let answer = secrets.call(Operation::Write, &key.under("decrypt"), arguments).await?;
     let plaintext = answer["plaintext"].as_str().unwrap_or_default();

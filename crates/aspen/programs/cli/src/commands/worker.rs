@@ -18,8 +18,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use net_commands::input::{parse_duration, parse_time};
+use net_commands::say;
 use net_console::Table;
-use net_types::visible;
 use rustix::fs::{Access, access};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -31,7 +31,6 @@ use super::job::{parse_pool, show};
 use super::run::variables;
 use super::secrets_call::Secrets;
 use crate::outcome::{Exit, Failure, Outcome};
-use crate::print::say;
 
 /// Time for the cluster to take the last outcomes of a worker that stops.
 const LEAVE: Duration = Duration::from_secs(10);
@@ -132,7 +131,7 @@ fn can_run(program: &str) -> bool {
 impl Start {
     fn note(&self, text: &str) {
         if !self.quiet {
-            say(&format!("{}\n", visible(text)));
+            say(text);
         }
     }
 

@@ -10,20 +10,21 @@ use aspen_api::cluster::{
 };
 use aspen_api::{ApiError, ClusterTicket, MemberId};
 use aspen_client::{Client, ClientOptions, read_ticket_file};
+use data_encoding::HEXLOWER;
 use rand_core::{OsRng, RngCore};
 use tempfile::TempDir;
 
 use super::DevError;
 use super::flags_of;
 use super::process::NodeProcess;
-use super::ticket_place::TicketPlace;
+use super::ticket_slot::TicketSlot;
 
 /// A cluster of processes. Dropping it kills them.
 pub(crate) struct DevCluster {
     nodes: Vec<NodeProcess>,
     client: Client,
     ticket: ClusterTicket,
-    place: Option<TicketPlace>,
+    place: Option<TicketSlot>,
     flags: Vec<String>,
     // Last, so that the data goes after the processes.
     folder: TempDir,
@@ -35,7 +36,7 @@ impl DevCluster {
     pub(crate) async fn start(
         count: u8,
         flags: Vec<String>,
-        place: Option<TicketPlace>,
+        place: Option<TicketSlot>,
     ) -> Result<Self, DevError> {
         let folder = tempfile::Builder::new()
             .prefix("aspen-dev-")
@@ -43,7 +44,7 @@ impl DevCluster {
             .map_err(DevError::io("cannot make a temporary folder"))?;
         let mut secret = [0u8; 32];
         OsRng.fill_bytes(&mut secret);
-        let cookie: String = secret.iter().map(|b| format!("{b:02x}")).collect();
+        let cookie = HEXLOWER.encode(&secret);
         let environment = vec![("ASPEN_COOKIE", cookie)];
         let mut first = NodeProcess::new(1, folder.path(), flags_of(1, &flags), environment)?;
         first.start().await?;
@@ -148,8 +149,8 @@ impl DevCluster {
         self.folder.path()
     }
 
-    /// Where the ticket is.
-    pub(crate) fn place(&self) -> Option<&TicketPlace> {
+    /// The location of the ticket.
+    pub(crate) fn place(&self) -> Option<&TicketSlot> {
         self.place.as_ref()
     }
 

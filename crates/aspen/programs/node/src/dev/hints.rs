@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use super::out;
-use super::ticket_place::TicketPlace;
+use super::ticket_slot::TicketSlot;
 
 const CLIENT: &str = "aspen-cli";
 
@@ -20,7 +20,7 @@ const COMMANDS: [&str; 6] = [
 
 /// Prints commands that reach this cluster, also where the client is not in the path or would take
 /// another cluster for it.
-pub(crate) fn say(place: &TicketPlace) {
+pub(crate) fn say(place: &TicketSlot) {
     let is_other_named = env::var_os("ASPEN_TICKET").is_some_and(|ticket| !ticket.is_empty());
     let option = match place.is_found_by_clients() && !is_other_named {
         true => String::new(),

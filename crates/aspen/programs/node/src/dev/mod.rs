@@ -8,7 +8,7 @@ mod hints;
 mod out;
 mod process;
 mod status;
-mod ticket_place;
+mod ticket_slot;
 mod tour;
 
 use std::convert::Infallible;
@@ -22,7 +22,7 @@ use net_node::StopSignals;
 use thiserror::Error;
 
 pub(crate) use cluster::DevCluster;
-use ticket_place::TicketPlace;
+use ticket_slot::TicketSlot;
 
 /// Tells a node that it belongs to a development cluster and ends with it.
 pub(crate) const CHILD_VARIABLE: &str = "ASPEN_DEV_CHILD";
@@ -67,11 +67,11 @@ pub(crate) struct DevArguments {
 
 impl DevArguments {
     /// Where the ticket goes. A tour needs none, and does not disturb a cluster that runs.
-    fn ticket_place(&self) -> Result<Option<TicketPlace>, DevError> {
+    fn ticket_slot(&self) -> Result<Option<TicketSlot>, DevError> {
         match &self.ticket_file {
-            Some(path) => TicketPlace::file(path.clone()).map(Some),
+            Some(path) => TicketSlot::file(path.clone()).map(Some),
             None if self.tour => Ok(None),
-            None => TicketPlace::well_known().map(Some),
+            None => TicketSlot::well_known().map(Some),
         }
     }
 
@@ -165,7 +165,7 @@ pub(crate) async fn run(arguments: DevArguments) -> ExitCode {
         if arguments.tour && arguments.nodes < TOUR_NODES {
             return Err(DevError::TooFewNodes);
         }
-        let place = arguments.ticket_place()?;
+        let place = arguments.ticket_slot()?;
         let start = DevCluster::start(arguments.nodes, arguments.node_flags(), place);
         let started = tokio::select! {
             started = start => Some(started?),
@@ -209,7 +209,7 @@ impl StopRequest {
 
     async fn comes(&mut self) {
         tokio::select! {
-            () = self.0.come() => {}
+            () = self.0.recv() => {}
             () = out::nobody_reads() => {}
         }
     }

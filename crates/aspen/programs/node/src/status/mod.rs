@@ -2,13 +2,13 @@
 //!
 //! The page works without JavaScript: it reloads itself. With JavaScript it updates in place.
 //!
-//! Invariants: the page's callers are those that may read `/metrics`; values of keys are never shown, and names
-//! of locks, queues, services, plugins and jobs only to callers that may list them; while no one looks, nothing
-//! is measured; all viewers share one look at the cluster ([`look`]).
+//! Invariants: the page's callers must be allowed to read `/metrics`; values of keys are never shown, and names
+//! of locks, queues, services, plugins and jobs only to callers that may list them; without viewers, nothing is
+//! measured; all viewers share one poll of the cluster ([`poll`]).
 
 mod buckets;
-mod look;
 mod page;
+mod poll;
 mod report;
 mod sample;
 mod work;
@@ -24,9 +24,10 @@ use axum::extract::State;
 use axum::http::{HeaderName, header};
 use axum::response::{Html, IntoResponse, Redirect};
 use axum::routing::get;
+use data_encoding::HEXLOWER;
 
 use crate::identity::random;
-pub(crate) use look::Cluster;
+pub(crate) use poll::Cluster;
 use report::without_names;
 
 /// Answers [`GetStatus`], once the node has given it its cluster.
@@ -42,7 +43,7 @@ impl StatusService {
 
     async fn tell(&self, request: &GetStatus) -> Result<StatusResult, ApiError> {
         let starting = || ApiError::new(ErrorCode::ServiceUnavailable, "the node is starting");
-        let status = self.0.get().ok_or_else(starting)?.look().await;
+        let status = self.0.get().ok_or_else(starting)?.poll().await;
         let status = match request.has_names {
             true => ClusterStatus::clone(&status),
             false => without_names(ClusterStatus::clone(&status)),
@@ -93,7 +94,7 @@ async fn html(
 ) -> Result<impl IntoResponse, Refusal> {
     let status = serde_json::from_str(&status(&viewers, &caller).await?)
         .map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?;
-    let nonce: String = random()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    let nonce = HEXLOWER.encode(&random()[..16]);
     let policy = format!(
         "default-src 'none'; style-src 'nonce-{nonce}'; script-src 'nonce-{nonce}'; img-src data:; \
          connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"

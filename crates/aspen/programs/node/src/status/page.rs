@@ -1,83 +1,86 @@
 //! The status as one HTML page without other files.
 //!
-//! Invariant: every text that comes from outside passes through [`Text`].
-
-use std::fmt::{self, Display, Formatter, Write};
+//! Invariant: every text that comes from outside passes through [`text`].
 
 use aspen_api::status::{
     ClusterStatus, Count, HookStatus, JobTypeStatus, MemberStatus, ScheduleStatus, WorkStatus,
 };
+use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
 use net_console::{Number, age};
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
+const UNKNOWN: &str = "–";
 
-/// Text as HTML shows it, wherever it stands. What would change the direction of the text around it is shown
-/// by its number.
-struct Text<T>(T);
-
-impl<T: Display> Display for Text<T> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for c in self.0.to_string().chars() {
-            match c {
-                '&' => f.write_str("&amp;")?,
-                '<' => f.write_str("&lt;")?,
-                '>' => f.write_str("&gt;")?,
-                '"' => f.write_str("&quot;")?,
-                '\'' => f.write_str("&#39;")?,
-                '\u{61c}'
-                | '\u{200b}'..='\u{200f}'
-                | '\u{2028}'..='\u{202e}'
-                | '\u{2060}'..='\u{206f}' => {
-                    write!(f, "\\u{{{:x}}}", c as u32)?;
-                }
-                c if c.is_control() => write!(f, "\\u{{{:x}}}", c as u32)?,
-                c => f.write_char(c)?,
-            }
-        }
-        Ok(())
-    }
+/// Escapes a text. Control characters, and characters that change the direction of text, appear as numbers.
+fn text(text: &str) -> Markup {
+    let is_hidden = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
+            || matches!(c, '\u{2060}'..='\u{206f}')
+    };
+    html! { @for c in text.chars() { @if is_hidden(c) { (c.escape_unicode()) } @else { (c) } } }
 }
 
 /// A text in which commands stand between backquotes.
-fn with_commands(text: &str) -> String {
-    let parts = text.split('`').map(Text).enumerate();
-    let part = |(at, text): (usize, Text<&str>)| match at % 2 {
-        0 => text.to_string(),
-        _ => format!("<code>{text}</code>"),
-    };
-    parts.map(part).collect()
+fn with_commands(line: &str) -> Markup {
+    html! {
+        @for (at, part) in line.split('`').enumerate() {
+            @if at % 2 == 0 { (text(part)) } @else { code { (text(part)) } }
+        }
+    }
 }
 
 /// The page. `nonce` tells the browser which style and script are ours.
 pub(super) fn render(status: &ClusterStatus, nonce: &str) -> String {
-    let cluster = status.cluster.as_deref().map(|id| format!(" cluster {id}")).unwrap_or_default();
     let seen_by = status.members.iter().find(|member| member.node_id == status.seen_by);
-    format!(
-        "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n\
-         <title>{summary}</title>\n<link rel=\"icon\" href=\"data:,\">\n\
-         <style nonce=\"{nonce}\">\n{STYLE}</style>\n</head>\n<body>\n\
-         <header id=\"health\" data-live>\n<p class=\"soft\">Aspen{cluster} · <a href=\"repos\">Repositories</a></p>\n\
-         <h1 class=\"{health}\">{summary}</h1>\n{reasons}</header>\n\
-         <p id=\"lost\" class=\"alarm\" role=\"status\" hidden></p>\n<main>\n\
-         <dl id=\"numbers\" data-live>\n{numbers}</dl>\n{sections}\
-         </main>\n<footer>Seen from node {seen_by}. Also as <a href=\"status.json\">JSON</a>, as \
-         <a href=\"metrics\">metrics for Prometheus</a> and in a terminal: <code>aspen-cli top</code></footer>\n\
-         <script nonce=\"{nonce}\">\n{SCRIPT}</script>\n</body>\n</html>\n",
-        summary = Text(&status.summary),
-        cluster = Text(cluster),
-        health = Text(&status.health),
-        reasons = reasons(status),
-        numbers = numbers(status),
-        sections = sections(status),
-        seen_by = seen_by.map_or_else(|| status.seen_by.to_string(), name),
-    )
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                noscript { meta http-equiv="refresh" content="5"; }
+                title { (text(&status.summary)) }
+                link rel="icon" href="data:,";
+                style nonce=(nonce) { (PreEscaped(STYLE)) }
+            }
+            body {
+                (health(status))
+                p id="lost" class="alarm" role="status" hidden {}
+                main { (numbers(status)) (sections(status)) }
+                footer {
+                    "Seen from node "
+                    @if let Some(member) = seen_by { (name(member)) } @else { (status.seen_by) }
+                    ". Also as " a href="status.json" { "JSON" }
+                    ", as " a href="metrics" { "metrics for Prometheus" }
+                    " and in a terminal: " code { "aspen-cli top" }
+                }
+                script nonce=(nonce) { (PreEscaped(SCRIPT)) }
+            }
+        }
+    };
+    page.into_string()
+}
+
+fn health(status: &ClusterStatus) -> Markup {
+    html! {
+        header id="health" data-live {
+            p class="soft" {
+                "Aspen"
+                @if let Some(id) = &status.cluster { " cluster " (text(id)) }
+                " · " a href="repos" { "Repositories" }
+            }
+            h1 class=(text(&status.health)) { (text(&status.summary)) }
+            @if !status.reasons.is_empty() {
+                ul { @for reason in &status.reasons { li { (with_commands(reason)) } } }
+            }
+        }
+    }
 }
 
 /// Everything below the first numbers.
-fn sections(status: &ClusterStatus) -> String {
+fn sections(status: &ClusterStatus) -> Markup {
     let all = [
         ("members", "Members", members(status)),
         ("latency", "Latency", latencies(status)),
@@ -89,119 +92,130 @@ fn sections(status: &ClusterStatus) -> String {
         ("services", "Services", services(status)),
         ("plugins", "Plugins", plugins(status)),
     ];
-    let section = |(id, title, text): (&str, &str, String)| {
-        format!("<h2>{title}</h2>\n<div id=\"{id}\" class=\"wide\" data-live>\n{text}</div>\n")
-    };
-    all.map(section).concat()
-}
-
-const UNKNOWN: &str = "–";
-
-fn reasons(status: &ClusterStatus) -> String {
-    let rows = status.reasons.iter().map(|reason| format!("<li>{}</li>\n", with_commands(reason)));
-    match status.reasons.is_empty() {
-        true => String::new(),
-        false => format!("<ul>\n{}</ul>\n", rows.collect::<String>()),
+    html! {
+        @for (id, title, content) in all {
+            h2 { (title) }
+            div id=(id) class="wide" data-live { (content) }
+        }
     }
 }
 
-fn numbers(status: &ClusterStatus) -> String {
+fn numbers(status: &ClusterStatus) -> Markup {
     let rows = [
         ("Reads/s", rate(status.reads_per_second)),
         ("Writes/s", rate(status.writes_per_second)),
-        ("Keys", Number(status.keys).to_string()),
+        ("Keys", number(status.keys)),
         ("Data", size(status.data_bytes)),
-        ("Leases", Number(status.leases).to_string()),
-        ("Watches", Number(status.watches).to_string()),
+        ("Leases", number(status.leases)),
+        ("Watches", number(status.watches)),
     ];
-    rows.map(|(name, value)| format!("<div><dt>{name}</dt><dd>{value}</dd></div>\n")).concat()
-}
-
-fn rate(rate: f64) -> String {
-    match rate < 10.0 {
-        true => rate.to_string(),
-        false => Number(rate as u64).to_string(),
+    html! {
+        dl id="numbers" data-live {
+            @for (name, value) in rows { div { dt { (name) } dd { (value) } } }
+        }
     }
 }
 
-fn count(count: Option<Count>) -> String {
-    match count {
-        None => UNKNOWN.to_owned(),
-        Some(Count { count, has_more }) => at_least(count, has_more),
-    }
+fn number(number: u64) -> Markup {
+    html! { (Number(number)) }
+}
+
+fn rate(rate: f64) -> Markup {
+    if rate < 10.0 { rate.to_string().render() } else { number(rate as u64) }
+}
+
+fn size(size: Option<u64>) -> Markup {
+    or_unknown(size.map(net_console::size))
+}
+
+fn or_unknown(value: Option<impl Render>) -> Markup {
+    value.map_or_else(|| UNKNOWN.render(), |value| value.render())
+}
+
+fn count(count: Option<Count>) -> Markup {
+    or_unknown(count.map(|Count { count, has_more }| at_least(count, has_more)))
 }
 
 /// A number, with a plus if there may be more.
-fn at_least(count: u64, has_more: bool) -> String {
-    format!("{}{}", Number(count), if has_more { "+" } else { "" })
+fn at_least(count: u64, has_more: bool) -> Markup {
+    html! { (Number(count)) @if has_more { "+" } }
+}
+
+fn alarm(content: Markup, is_bad: bool) -> Markup {
+    if is_bad {
+        html! { span class="alarm" { (content) } }
+    } else {
+        content
+    }
+}
+
+/// A remark in a soft colour.
+fn note(content: impl Render) -> Markup {
+    html! { p class="soft" { (content) } }
 }
 
 /// A table; `head` names its columns. Narrow screens show a cell with the name of its column.
 fn table<const N: usize>(
     class: &str,
     head: [&str; N],
-    rows: impl Iterator<Item = [String; N]>,
-) -> String {
-    let titles = head.map(|name| format!("<th scope=\"col\">{name}</th>")).concat();
-    let row = |cells: [String; N]| {
-        let cells = head.iter().zip(cells);
-        let cells = cells.map(|(name, cell)| format!("<td data-name=\"{name}\">{cell}</td>"));
-        format!("<tr>{}</tr>\n", cells.collect::<String>())
-    };
-    let rows: String = rows.map(row).collect();
-    format!(
-        "<table class=\"{class}\">\n<thead><tr>{titles}</tr></thead>\n<tbody>\n{rows}</tbody>\n</table>\n"
-    )
+    rows: impl Iterator<Item = [Markup; N]>,
+) -> Markup {
+    html! {
+        table class=(class) {
+            thead { tr { @for name in head { th scope="col" { (name) } } } }
+            tbody {
+                @for cells in rows {
+                    tr { @for (name, cell) in head.iter().zip(cells) { td data-name=(name) { (cell) } } }
+                }
+            }
+        }
+    }
 }
 
 /// The number of a member, and the name of its machine if that is known.
-fn name(member: &MemberStatus) -> String {
-    match &member.machine {
-        Some(machine) => format!("{} ({})", member.node_id, Text(machine)),
-        None => member.node_id.to_string(),
+fn name(member: &MemberStatus) -> Markup {
+    html! {
+        (member.node_id)
+        @if let Some(machine) = &member.machine { " (" (text(machine)) ")" }
     }
 }
 
-fn members(status: &ClusterStatus) -> String {
-    let row = |member: &MemberStatus| {
-        let state = match (member.is_up, member.silent_seconds) {
-            (true, _) => Text(&member.role).to_string(),
-            (false, None) => "<span class=\"alarm\">does not answer</span>".to_owned(),
-            (false, Some(silent)) => {
-                format!("<span class=\"alarm\">silent for {}</span>", age(silent))
-            }
-        };
-        let name = match &member.page {
-            Some(page) => format!("<a href=\"{}\">{}</a>", Text(page), name(member)),
-            None => name(member),
-        };
-        let version =
-            member.version.as_ref().map(|version| format!(" <small>{}</small>", Text(version)));
-        let unknown = || UNKNOWN.to_owned();
-        [
-            format!("{name} <small>{}</small>", Text(&member.address)),
-            state,
-            member.uptime_seconds.map_or_else(unknown, age) + &version.unwrap_or_default(),
-            member.requests_per_second.map_or_else(unknown, rate),
-            member.entries_behind.map_or_else(unknown, |behind| Number(behind).to_string()),
-            size(member.memory_bytes),
-            size(member.free_bytes),
-        ]
+fn member_row(member: &MemberStatus) -> [Markup; 7] {
+    let node = html! {
+        @if let Some(page) = &member.page { a href=(text(page)) { (name(member)) } } @else { (name(member)) }
+        " " small { (text(&member.address)) }
     };
+    let state = match (member.is_up, member.silent_seconds) {
+        (true, _) => text(&member.role),
+        (false, None) => html! { "does not answer" },
+        (false, Some(silent)) => html! { "silent for " (age(silent)) },
+    };
+    let uptime = html! {
+        (or_unknown(member.uptime_seconds.map(age)))
+        @if let Some(version) = &member.version { " " small { (text(version)) } }
+    };
+    [
+        node,
+        alarm(state, !member.is_up),
+        uptime,
+        or_unknown(member.requests_per_second.map(rate)),
+        or_unknown(member.entries_behind.map(number)),
+        size(member.memory_bytes),
+        size(member.free_bytes),
+    ]
+}
+
+fn members(status: &ClusterStatus) -> Markup {
     let head = ["Node", "State", "Up for", "Requests/s", "Behind", "Memory", "Free disk"];
-    let table = table("members cards", head, status.members.iter().map(row));
-    match status.member_count > status.members.len() {
-        true => format!(
-            "{table}<p>The first {} of {}.</p>\n",
-            status.members.len(),
-            status.member_count
-        ),
-        false => table,
+    let shown = status.members.len();
+    html! {
+        (table("members cards", head, status.members.iter().map(member_row)))
+        @if status.member_count > shown { p { "The first " (shown) " of " (status.member_count) "." } }
     }
 }
 
-fn latencies(status: &ClusterStatus) -> String {
-    let time = |ms: Option<f64>| ms.map_or_else(|| UNKNOWN.to_owned(), |ms| format!("{ms} ms"));
+fn latencies(status: &ClusterStatus) -> Markup {
+    let time = |ms: Option<f64>| or_unknown(ms.map(|ms| format!("{ms} ms")));
     let rows = status.latencies.iter().map(|latency| {
         let name = match &*latency.name {
             "read" => "Reads",
@@ -210,140 +224,114 @@ fn latencies(status: &ClusterStatus) -> String {
             "disk_sync" => "Disk writes",
             other => other,
         };
-        [Text(name).to_string(), time(latency.p50_ms), time(latency.p99_ms)]
+        [text(name), time(latency.p50_ms), time(latency.p99_ms)]
     });
     table("", ["Of", "p50", "p99"], rows)
 }
 
-const NONE: &str = "<p class=\"soft\">None.</p>\n";
-
-/// The list of things of which callers may see the names; `None` if there are none.
-fn named(status: &ClusterStatus, all: Option<Count>, shown: usize, table: String) -> String {
+/// A table with `shown` of `all` rows, or only their count if the caller may not see names.
+fn named(status: &ClusterStatus, all: Option<Count>, shown: usize, table: Markup) -> Markup {
     let has_more = all.is_some_and(|all| all.has_more || all.count > shown as u64);
-    match (status.are_names_hidden, shown) {
-        (true, _) => {
-            let hidden = "<p class=\"soft\">Only callers with an admin token see names.</p>\n";
-            all.map(|all| format!("<p>{}</p>\n", count(Some(all)))).unwrap_or_default() + hidden
+    html! {
+        @if status.are_names_hidden {
+            @if all.is_some() { p { (count(all)) } }
+            (note("Only callers with an admin token see names."))
+        } @else if shown == 0 {
+            (note("None."))
+        } @else {
+            (table)
+            @if has_more { p { "The first " (shown) " of " (count(all)) "." } }
         }
-        (false, 0) => NONE.to_owned(),
-        (false, shown) if has_more => {
-            format!("{table}<p>The first {shown} of {}.</p>\n", count(all))
-        }
-        (false, _) => table,
     }
 }
 
-fn locks(status: &ClusterStatus) -> String {
+fn locks(status: &ClusterStatus) -> Markup {
     let rows = status.lock_holders.iter().map(|lock| {
-        let note = match lock.note.is_empty() {
-            true => String::new(),
-            false => format!(" <small>{}</small>", Text(&lock.note)),
+        let holder = html! {
+            (text(&lock.holder))
+            @if !lock.note.is_empty() { " " small { (text(&lock.note)) } }
         };
-        let ends_in = age(lock.ends_in_ms.div_ceil(1_000));
-        [Text(&lock.name).to_string(), format!("{}{note}", Text(&lock.holder)), ends_in]
+        [text(&lock.name), holder, age(lock.ends_in_ms.div_ceil(1_000)).render()]
     });
     let table = table("names", ["Name", "Holder", "Ends in"], rows);
     named(status, status.locks, status.lock_holders.len(), table)
 }
 
-fn queues(status: &ClusterStatus) -> String {
+fn queues(status: &ClusterStatus) -> Markup {
     let rows = status.queues.iter().map(|queue| {
-        let number = |count| at_least(count, queue.has_more);
-        let dead = alarm(number(queue.dead), queue.dead > 0);
-        let name = Text(&queue.name).to_string();
-        [name, number(queue.ready), number(queue.delayed), number(queue.in_flight), dead]
+        let [ready, delayed, in_flight, dead] =
+            [queue.ready, queue.delayed, queue.in_flight, queue.dead]
+                .map(|count| at_least(count, queue.has_more));
+        [text(&queue.name), ready, delayed, in_flight, alarm(dead, queue.dead > 0)]
     });
     let table = table("", ["Name", "Ready", "Delayed", "In flight", "Dead"], rows);
     named(status, status.queue_count, status.queues.len(), table)
-}
-
-fn alarm(html: String, is_bad: bool) -> String {
-    if is_bad { format!("<span class=\"alarm\">{html}</span>") } else { html }
 }
 
 /// One list of jobs, schedules or hooks.
 fn work<T>(
     status: &ClusterStatus,
     list: fn(&WorkStatus) -> &Vec<T>,
-    table: fn(&[T]) -> String,
-) -> String {
+    table: fn(&[T]) -> Markup,
+) -> Markup {
     match &status.work {
-        Some(work) if work.has_more && !list(work).is_empty() => {
-            table(list(work))
-                + "<p class=\"soft\">The list may be cut. <code>aspen-cli</code> shows all.</p>\n"
-        }
+        Some(work) if work.has_more && !list(work).is_empty() => html! {
+            (table(list(work)))
+            (note(with_commands("The list may be cut. `aspen-cli` shows all.")))
+        },
         Some(work) => named(status, None, list(work).len(), table(list(work))),
-        None if status.are_names_hidden => named(status, None, 0, String::new()),
-        None => "<p class=\"soft\">Unknown: no leader answers.</p>\n".to_owned(),
+        None if status.are_names_hidden => named(status, None, 0, Markup::default()),
+        None => note("Unknown: no leader answers."),
     }
 }
 
-fn jobs(types: &[JobTypeStatus]) -> String {
-    let number = |count| Number(count).to_string();
+fn jobs(types: &[JobTypeStatus]) -> Markup {
     let rows = types.iter().map(|of| {
         let workers = alarm(number(of.workers), of.workers == 0 && of.pending > 0);
         let [pending, delayed, running, completed] =
             [of.pending, of.delayed, of.running, of.completed].map(number);
-        [
-            Text(&of.name).to_string(),
-            workers,
-            pending,
-            delayed,
-            running,
-            completed,
-            alarm(number(of.failed), of.failed > 0),
-        ]
+        let failed = alarm(number(of.failed), of.failed > 0);
+        [text(&of.name), workers, pending, delayed, running, completed, failed]
     });
-    table(
-        "cards counts",
-        ["Type", "Workers", "Pending", "Delayed", "Running", "Completed", "Failed"],
-        rows,
-    )
+    let head = ["Type", "Workers", "Pending", "Delayed", "Running", "Completed", "Failed"];
+    table("cards counts", head, rows)
 }
 
 /// A name, with a problem below it.
-fn troubled(name: &str, problem: Option<&String>) -> String {
-    let problem =
-        problem.map(|problem| format!(" <small class=\"alarm\">{}</small>", Text(problem)));
-    format!("{}{}", Text(name), problem.unwrap_or_default())
+fn with_problem(name: &str, problem: Option<&String>) -> Markup {
+    html! {
+        (text(name))
+        @if let Some(problem) = problem { " " small class="alarm" { (text(problem)) } }
+    }
 }
 
-fn schedules(schedules: &[ScheduleStatus]) -> String {
+fn schedules(schedules: &[ScheduleStatus]) -> Markup {
     let rows = schedules.iter().map(|of| {
-        let next = of
-            .next_in_ms
-            .map_or_else(|| UNKNOWN.to_owned(), |ms| format!("in {}", age(ms.div_ceil(1_000))));
-        let last = Text(of.last_job.as_deref().unwrap_or(UNKNOWN)).to_string();
-        [troubled(&of.name, of.problem.as_ref()), Text(&of.when).to_string(), last, next]
+        let next = or_unknown(of.next_in_ms.map(|ms| format!("in {}", age(ms.div_ceil(1_000)))));
+        let last = or_unknown(of.last_job.as_deref().map(text));
+        [with_problem(&of.name, of.problem.as_ref()), text(&of.when), last, next]
     });
     table("names", ["Name", "When", "Last job", "Next run"], rows)
 }
 
-fn hooks(hooks: &[HookStatus]) -> String {
+fn hooks(hooks: &[HookStatus]) -> Markup {
     let rows = hooks.iter().map(|of| {
-        let route = format!("{} <small>{}</small>", Text(&of.source), Text(&of.target));
-        [troubled(&of.name, of.problem.as_ref()), route, Number(of.events).to_string()]
+        let route = html! { (text(&of.source)) " " small { (text(&of.target)) } };
+        [with_problem(&of.name, of.problem.as_ref()), route, number(of.events)]
     });
     table("names", ["Name", "Source and target", "Events"], rows)
 }
 
-fn services(status: &ClusterStatus) -> String {
-    let rows = status.services.iter().map(|service| {
-        [Text(&service.name).to_string(), at_least(service.instances, service.has_more)]
-    });
+fn services(status: &ClusterStatus) -> Markup {
+    let rows =
+        status.services.iter().map(|of| [text(&of.name), at_least(of.instances, of.has_more)]);
     let table = table("", ["Name", "Instances"], rows);
     named(status, status.service_count, status.services.len(), table)
 }
 
-fn plugins(status: &ClusterStatus) -> String {
-    let rows = status.plugins.iter().map(|plugin| {
-        [&plugin.name, &plugin.version, &plugin.state].map(|text| Text(text).to_string())
-    });
+fn plugins(status: &ClusterStatus) -> Markup {
+    let rows = status.plugins.iter().map(|of| [text(&of.name), text(&of.version), text(&of.state)]);
     named(status, None, status.plugins.len(), table("words", ["Name", "Version", "State"], rows))
-}
-
-fn size(size: Option<u64>) -> String {
-    size.map_or_else(|| UNKNOWN.to_owned(), net_console::size)
 }
 
 #[cfg(test)]
@@ -355,7 +343,7 @@ mod tests {
     fn hostile_names_are_shown_as_text() {
         let hostile = "</td><script>alert('1')</script><img src=x onerror=\"a()\">&amp;\u{202e}";
         let page = render(&named(hostile), "abc");
-        let shown = "&lt;/td&gt;&lt;script&gt;alert(&#39;1&#39;)&lt;/script&gt;&lt;img src=x \
+        let shown = "&lt;/td&gt;&lt;script&gt;alert('1')&lt;/script&gt;&lt;img src=x \
                      onerror=&quot;a()&quot;&gt;&amp;amp;\\u{202e}";
         // A lock, its holder and note, a queue, a plugin and its version, a reason, the node's version, and its
         // machine in the title, the headline, the reason, the table and the footer.
@@ -396,7 +384,7 @@ mod tests {
 
     #[test]
     fn commands_stand_out() {
-        let shown = with_commands("Full. Run `rm <x>`, or `df`");
+        let shown = with_commands("Full. Run `rm <x>`, or `df`").into_string();
         assert_eq!(shown, "Full. Run <code>rm &lt;x&gt;</code>, or <code>df</code>");
     }
 }

@@ -23,13 +23,13 @@ const MAX_LISTED: usize = 100;
 const MAX_REASONS: usize = 20;
 
 /// What a member has answered.
-pub(super) struct Answer {
+pub(super) struct MemberReply {
     pub(super) sample: Sample,
     pub(super) health: HealthResult,
 }
 
 /// What the asking node knows itself.
-pub(super) struct Facts {
+pub(super) struct LocalState {
     pub(super) seen_by: MemberId,
     /// The start of the cluster's id; `None` if the node belongs to no cluster.
     pub(super) cluster: Option<String>,
@@ -44,7 +44,7 @@ pub(super) struct Facts {
 
 /// What earlier looks have found.
 #[derive(Default)]
-pub(super) struct Earlier {
+pub(super) struct PollHistory {
     /// Samples to compute rates from.
     pub(super) samples: HashMap<MemberId, Sample>,
     /// Samples since which latencies count; without them, all count.
@@ -54,13 +54,13 @@ pub(super) struct Earlier {
 }
 
 /// Everything that a look has found.
-pub(super) struct Look<'a> {
-    pub(super) facts: &'a Facts,
-    pub(super) answers: &'a HashMap<MemberId, Answer>,
-    pub(super) earlier: &'a Earlier,
+pub(super) struct Observation<'a> {
+    pub(super) facts: &'a LocalState,
+    pub(super) answers: &'a HashMap<MemberId, MemberReply>,
+    pub(super) earlier: &'a PollHistory,
 }
 
-impl Look<'_> {
+impl Observation<'_> {
     /// Puts together what was found.
     pub(super) fn report(&self) -> ClusterStatus {
         let Self { facts, answers, earlier } = self;
@@ -185,7 +185,7 @@ impl Look<'_> {
         let judge = facts.leader.and_then(|leader| answers.get(&leader));
         let judge = judge.or_else(|| answers.get(&facts.seen_by));
         let judged = judge.map_or(HealthStatus::Unhealthy, |answer| answer.health.status);
-        let is_well = |answer: &Answer| answer.health.status == HealthStatus::Healthy;
+        let is_well = |answer: &MemberReply| answer.health.status == HealthStatus::Healthy;
         let are_well = members.iter().all(|member| member.is_up) && answers.values().all(is_well);
         match judged {
             HealthStatus::Healthy if !are_well => HealthStatus::Degraded,
@@ -305,7 +305,7 @@ pub(super) mod tests {
         }
     }
 
-    fn answer(id: u64, metrics: &str, reason: Option<&str>) -> (MemberId, Answer) {
+    fn answer(id: u64, metrics: &str, reason: Option<&str>) -> (MemberId, MemberReply) {
         let entity_id = EntityId([id as u8; 32]);
         let reason = reason.map(|text| HealthReason { prevents: None, text: text.to_owned() });
         let health = HealthResult {
@@ -318,11 +318,11 @@ pub(super) mod tests {
             membership_node_count: 3,
             reasons: reason.into_iter().collect(),
         };
-        (MemberId(id), Answer { sample: Sample::read(metrics, Instant::now()), health })
+        (MemberId(id), MemberReply { sample: Sample::read(metrics, Instant::now()), health })
     }
 
-    fn facts(count: u64, leader: Option<u64>) -> Facts {
-        Facts {
+    fn facts(count: u64, leader: Option<u64>) -> LocalState {
+        LocalState {
             seen_by: MemberId(1),
             cluster: Some("0badcafe".into()),
             leader: leader.map(MemberId),
@@ -335,11 +335,11 @@ pub(super) mod tests {
     }
 
     fn report(
-        facts: &Facts,
-        answers: impl IntoIterator<Item = (MemberId, Answer)>,
+        facts: &LocalState,
+        answers: impl IntoIterator<Item = (MemberId, MemberReply)>,
     ) -> ClusterStatus {
-        let (answers, earlier) = (answers.into_iter().collect(), Earlier::default());
-        Look { facts, answers: &answers, earlier: &earlier }.report()
+        let (answers, earlier) = (answers.into_iter().collect(), PollHistory::default());
+        Observation { facts, answers: &answers, earlier: &earlier }.report()
     }
 
     /// A report in which everything that others choose is `text`.
@@ -371,7 +371,7 @@ pub(super) mod tests {
         let survey = Survey { queues, first_queues: vec![queue], first_locks, ..Survey::default() };
         let machines = vec![Machine { node_id: MemberId(1), name: text.to_owned() }];
         let (survey, plugins) = (Some(survey), vec![plugin]);
-        let facts = Facts { survey, plugins, machines, ..facts(1, Some(1)) };
+        let facts = LocalState { survey, plugins, machines, ..facts(1, Some(1)) };
         let version = text.replace('\\', "\\\\").replace('"', "\\\"");
         let info = format!("aspen_node_info{{version=\"{version}\"}} 1");
         report(&facts, [answer(1, &info, Some(text))])
@@ -386,7 +386,7 @@ pub(super) mod tests {
             (facts(3, None), 1, "degraded", "1 of 3 nodes is up, but none leads"),
             (facts(1, Some(1)), 1, "healthy", "The only node, 1, is up"),
             (
-                Facts { cluster: None, ..facts(1, None) },
+                LocalState { cluster: None, ..facts(1, None) },
                 1,
                 "healthy",
                 "Node 1 belongs to no cluster yet",
@@ -428,9 +428,10 @@ pub(super) mod tests {
             (MemberId(id), Sample::read(&counted(0), at))
         };
         let earlier = HashMap::from([1, 2].map(before));
-        let earlier = Earlier { samples: earlier, ..Earlier::default() };
+        let earlier = PollHistory { samples: earlier, ..PollHistory::default() };
         let report =
-            Look { facts: &facts(2, Some(1)), answers: &answers, earlier: &earlier }.report();
+            Observation { facts: &facts(2, Some(1)), answers: &answers, earlier: &earlier }
+                .report();
         assert_eq!((report.reads_per_second, report.writes_per_second), (10.0, 0.0));
     }
 
@@ -445,9 +446,10 @@ pub(super) mod tests {
         };
         let answers = HashMap::from([1, 2].map(|id| answer(id, &times(100, 110), None)));
         let read = |base| {
-            let earlier = Earlier { base, ..Earlier::default() };
+            let earlier = PollHistory { base, ..PollHistory::default() };
             let facts = facts(2, Some(1));
-            let report = Look { facts: &facts, answers: &answers, earlier: &earlier }.report();
+            let report =
+                Observation { facts: &facts, answers: &answers, earlier: &earlier }.report();
             (report.latencies[0].p50_ms, report.latencies[1].p50_ms)
         };
         assert_eq!(read(HashMap::new()), (Some(0.55), None));

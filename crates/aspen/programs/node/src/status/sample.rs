@@ -14,7 +14,7 @@ pub(super) struct Sample {
     /// Reads and writes since the member started.
     reads: f64,
     writes: f64,
-    /// Requests of clients for data, those that wait included.
+    /// Requests of clients for data, including waiting requests.
     requests: f64,
     pub(super) keys: u64,
     pub(super) leases: u64,

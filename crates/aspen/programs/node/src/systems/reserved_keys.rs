@@ -17,7 +17,7 @@ use crate::host::Clients;
 /// The authors of plugins choose these keys.
 const OF_PLUGINS: &str = "__plugin:";
 
-/// The Rust files below a folder, without those of tests.
+/// The Rust files below a folder, without test files.
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let is_skipped = |path: &Path| {

@@ -1,38 +1,40 @@
-//! The smallest system: it counts the visits of pages. It shows what a new system needs, and is part of tests
+//! The smallest system: it counts the visits of repositories. It shows what a new system needs, and is part of tests
 //! only. Its probe is `visits.sh`.
 
 use std::sync::Arc;
 
 use aspen_api::service::{Caller, Family, Routes, Service, Services, Tier};
-use aspen_api::{Action, ApiError, ErrorCode, Key, Kind, Needs, Over, request};
+use aspen_api::{ApiError, Kind, Needs, Role, Scope, request};
 use aspen_door::{Credentials, Refusal, Web, WebPart};
 use aspen_part::{InvalidSetting, Part, Site};
-use aspen_table::Table;
+use aspen_table::{Column, Table};
 use axum::extract::{Path, State};
 use axum::{Router, routing::post};
 
 const FAMILY: u16 = 890;
-const VISITS: Table<Key, u64> = Table::new("visits", "_sys:visits/{}");
+const VISITS: Table<String, u64> = Table::<String, u64>::new("visits", "_sys:visits/{}")
+    .columns(&[Column::text("repo", |repo, _| repo.clone()), Column::number("total", |_, n| *n)])
+    .readers(Scope::Repos, |repo, _| repo);
 
 request! {
-    /// Adds visits to a page, and answers with its total.
+    /// Adds visits to a repository, and answers with its total.
     pub struct AddVisits {
-        /// The page's name.
-        pub page: Key,
+        /// The repository's name.
+        pub repo: String [256],
         /// How many visits are new.
         pub count: u64,
     }
     number: FAMILY, 0;
     reply: u64;
     kind: |_| Kind::Write;
-    needs: |add| Needs::right(Action::Write, Over::Name(&add.page));
+    needs: |add| Needs::role(Role::Write, Scope::Repos, &add.repo);
 }
 
 async fn add(site: Arc<Site>, caller: Caller, request: AddVisits) -> Result<u64, ApiError> {
-    let AddVisits { page, count } = &request;
+    let AddVisits { repo, count } = &request;
     let update = site.update(caller.request_id, |txn| async move {
-        let total = txn.get(&VISITS, page).await?.unwrap_or(0).saturating_add(*count);
-        txn.set(&VISITS, page, &total);
+        let total = txn.get(&VISITS, repo).await?.unwrap_or(0).saturating_add(*count);
+        txn.set(&VISITS, repo, &total);
         Ok(total)
     });
     update.await
@@ -53,17 +55,15 @@ impl Service for Visits {
 async fn add_by_http(
     State(services): State<Services>,
     caller: Credentials,
-    Path((page, count)): Path<(String, u64)>,
+    Path((repo, count)): Path<(String, u64)>,
 ) -> Result<String, Refusal> {
-    let page =
-        Key::new(page).map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why.to_string()))?;
-    Ok(services.call(caller.token(), AddVisits { page, count }).await?.to_string())
+    Ok(services.call(caller.token(), AddVisits { repo, count }).await?.to_string())
 }
 
 pub(crate) type Settings = ();
 
 pub(crate) fn part(site: &Site, (): Settings) -> Result<WebPart, InvalidSetting> {
     let part = Part::service(Visits(Arc::new(site.clone()))).tables(&[&VISITS]);
-    let routes = Router::new().route("/{page}/{count}", post(add_by_http));
+    let routes = Router::new().route("/{repo}/{count}", post(add_by_http));
     Ok(WebPart::from(part).page(Web::new("/visits", routes)))
 }

@@ -1,5 +1,5 @@
 # Visits: each round counts one visit of a new page.
-RIGHTS="write:sample"
+RIGHTS="repo-write:"
 
 add() { http -X POST -H "Authorization: Bearer $ASPEN_TOKEN" "http://$HTTP/visits/$SAMPLE/$1"; }
 

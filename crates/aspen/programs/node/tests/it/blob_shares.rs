@@ -62,6 +62,10 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     work.commit("file", "text");
     work.git(&["push", "origin", "main"]);
 
+    run(("events", "log-write:a"), "log append a", b"an event");
+    let log = cli.json(&["log", "status", "a"]).json();
+    assert_eq!(log["team"], "events", "{log}");
+
     let mut expected = vec!["-", "files", "values", "artifacts", "results", "git"];
     expected.extend(put_object(&node, "objects", 9).map(|_| "objects"));
     assert_eq!(teams(&cli), expected.into_iter().map(str::to_owned).collect());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_api::cluster::{GetLeader, TransferLeader};
 use aspen_api::{Key, KeyValueStore, MemberId, Prefix};
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, Want};
+use aspen_logs::{ClusterLogs, Intent};
 use net_daemons::NewDaemon;
 use net_node::NodeId;
 use net_redex::{Logs, LogsError, Position};
@@ -59,6 +59,16 @@ fn keys_logs_and_daemons_need_rights_of_their_own() {
     assert_eq!(run_with(at, &["daemon:counter"], &["daemon", "status", "counter"]), 0);
     assert_eq!(run_with(at, &["daemon:other"], &["daemon", "stop", "counter"]), 5);
     assert_eq!(run_with(at, &["log-full:"], &["daemon", "ls"]), 5);
+    for (capability, is_listed) in [("daemon:count", true), ("daemon:other", false)] {
+        let create =
+            ["token", "create", "--key-file", &key_file(&node), "--capability", capability];
+        let listed = cli.json(&["--token", &issued(&folder, &cli, &create), "daemon", "ls"]);
+        assert_eq!(
+            (listed.code, listed.text().contains("counter")),
+            (0, is_listed),
+            "{capability}"
+        );
+    }
     assert_eq!(run_with(at, &["log-full:"], &["log", "rm", "daemon/counter", "--yes"]), 5);
     // A new program could write what the daemon reads where its caller sees it.
     let update = &["daemon", "update", "counter", "native:counter"][..];
@@ -88,7 +98,7 @@ async fn a_node_that_has_not_asked_for_access_gets_nothing() {
     assert!(logs.list().await.unwrap().0.is_empty());
     let own = Logs::new(client.node());
     assert!(own.open("secrets").await.is_err());
-    let wants = vec![Want::Read { prefix: "secrets".parse().unwrap() }];
+    let wants = vec![Intent::Read { prefix: "secrets".parse().unwrap() }];
     let _access = ClusterLogs::open(&client, wants).await.unwrap();
     assert!(logs.open("secrets").await.is_ok());
 }
@@ -162,9 +172,9 @@ async fn kill_host_and_leader(kills: usize) {
     let ids: Vec<_> = known.iter().map(|member| member.addr.entity_id.node_id()).collect();
     let all = Prefix::ALL;
     let wants = vec![
-        Want::Read { prefix: all.clone() },
-        Want::Write { prefix: all.clone() },
-        Want::Daemons { prefix: all },
+        Intent::Read { prefix: all.clone() },
+        Intent::Write { prefix: all.clone() },
+        Intent::Daemons { prefix: all },
     ];
     let logs = ClusterLogs::open(&client, wants.clone()).await.unwrap();
     let (inputs, output) = (vec!["clicks".to_owned()], Some("totals".to_owned()));

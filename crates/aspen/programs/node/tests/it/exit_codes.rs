@@ -230,6 +230,8 @@ const COMMANDS: &[(&str, i32)] = &[
     ("hook revoke-url none 00", NOT_FOUND),
     ("repo create team/app", 0),
     ("repo ls", 0),
+    ("table ls", 0),
+    ("table rows none", NOT_FOUND),
     ("repo show team/none", NOT_FOUND),
     ("repo set team/none --approvals 1", NOT_FOUND),
     ("repo rm team/none --yes", NOT_FOUND),
@@ -281,6 +283,8 @@ const COMMANDS: &[(&str, i32)] = &[
     ("plugin-keys ls", 0),
     ("plugin-keys rm HASH", 0),
     ("token revoke TOKEN", 0),
+    ("token keys", 0),
+    ("token revoke-key HASH", NOT_FOUND),
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it without end.

@@ -14,7 +14,9 @@ use crate::forge::APP;
 use crate::forge_cluster::noise;
 use crate::git::{Work, token, url};
 use crate::http::ask;
+use crate::jobs::words;
 use crate::process::{Node, client, until};
+use crate::ran::Ran;
 use crate::three::formed;
 
 /// A file system of 80 MiB, mounted until this is dropped.
@@ -145,4 +147,34 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     let said = crate::blob_shares::put_object(&node, "shop", 5 << 20);
     assert!(said.as_ref().is_none_or(|said| said.contains("QuotaExceeded")), "{said:?}");
     assert_eq!(put("other", 1_000).code, 0);
+}
+
+#[test]
+#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+fn logs_use_the_share_of_their_team_and_give_it_back() {
+    let folder = TempDir::new().unwrap();
+    let disk = SmallDisk::mount(folder.path().join("1"));
+    disk.grow(240);
+    let flags = [&TIMING[..], &["--enable-token-auth"]].concat();
+    let node = Node::start(&disk.0, &flags).unwrap_or_else(|(_, log)| panic!("{log}"));
+    let cli = Cli::of(&node);
+    let [shop, other] = ["shop", "other"].map(|team| token(&node, team, &["log-admin:", "job:a."]));
+    let run = |token: &str, line: &str, input: &[u8]| {
+        cli.run_with(&[&["--token", token], &words(line)[..]].concat(), input)
+    };
+    let events = [vec![b'e'; 1 << 20], vec![b'\n']].concat().repeat(2);
+    let is_refused = |ran: &Ran| ran.code != 0 && ran.stderr.contains("is full: shop has");
+    let mut appends = (0..200).map(|_| run(&shop, "log append a", &events));
+    let refused = appends.find(|ran| ran.code != 0).unwrap();
+    assert!(is_refused(&refused), "{}", refused.stderr);
+    assert!(is_refused(&run(&shop, "log create b", b"")), "a further log has no further share");
+    let blob = run(&shop, "blob put - --name f", &noise(1, 5 << 20));
+    assert!(blob.stderr.contains("the team shop has used its share"), "{}", blob.stderr);
+
+    assert_eq!(run(&other, "log append c", &events).code, 0);
+    assert_eq!(run(&other, "blob put - --name g", &noise(2, 3 << 20)).code, 0);
+    assert_eq!(run(&shop, "log rm a --yes", b"").code, 0);
+    until("the share is free again", || {
+        (run(&shop, "log append b", &events).code == 0).then_some(())
+    });
 }

@@ -78,7 +78,7 @@ fn a_module_that_attacks_the_compiler_fails_and_the_node_lives() {
         "{}",
         installed.text()
     );
-    let daemon = cli.run(&["daemon", "run", file, "--input", "clicks"]);
+    let daemon = cli.run(&["--timeout", "60s", "daemon", "run", file, "--input", "clicks"]);
     assert!(daemon.stderr.contains("MiB of memory"), "{}", daemon.stderr);
     assert!(node.peak_memory_mib() < 400);
 }

@@ -161,7 +161,9 @@ fn clients_of_the_store_change_no_rows_that_give_rights_to_secrets() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);
-    for row in ["__secrets:system/mounts", "_sys:issued-token/00", "_sys:job/head"] {
+    for row in
+        ["__secrets:system/mounts", "_sys:issued-token/00", "_sys:token-key/00", "_sys:job/head"]
+    {
         assert_eq!(cli.run(&["kv", "set", row, "x"]).code, 5, "{row}");
     }
     assert_eq!(cli.run(&["kv", "set", "__secret", "x"]).code, 0);

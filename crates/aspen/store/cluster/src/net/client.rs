@@ -243,8 +243,8 @@ impl RaftClient {
         self.exchange(RPCTypes::Vote, Class::Realtime, request, deadline, read).await
     }
 
-    /// Writes a snapshot to a file. One that cannot be written, for want of room or because it is too large,
-    /// must not end the leader, but be tried again later.
+    /// Writes a snapshot to a file. A snapshot that cannot be written, for want of room or because it is too
+    /// large, must not end the leader, but be tried again later.
     async fn write_snapshot(
         &self,
         view: Arc<StoreView>,

@@ -1,10 +1,10 @@
 //! Greeting the voters: a node learns whether it is the process that the others know, and they learn
 //! that it is there.
 //!
-//! A node that has promised something takes part only once enough others have welcomed its start: what
-//! it remembers may be an older copy of its folder, or another process may run on the folder it was
-//! copied from. One that any voter refuses takes no part any more. Invariant: a voter that has welcomed
-//! a start keeps it durably, unless its disk takes no writes; it then tries again with each greeting.
+//! A node that has promised something takes part only once enough others have welcomed its start: what it
+//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from. A
+//! process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a start keeps it
+//! durably, unless its disk takes no writes; it then tries again with each greeting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 use super::client::RaftDialer;
 use super::message::{RaftReply, Refusal};
-use super::starts::{Answer, Greeting, Held, Start, Starts, refusal};
+use super::starts::{Greeting, GreetingReply, Held, Start, Starts, refusal};
 use crate::limits::{CLOCK_NOTE_INTERVAL, GREETING_INTERVAL};
 use crate::member_file::{MemberFile, MemberRecord};
 use crate::runtime::Blocking;
@@ -71,7 +71,7 @@ impl Gate {
     }
 
     fn open(&self) {
-        // One that is shut stays so.
+        // A shut gate stays shut.
         let change = self.state.compare_exchange(CLOSED, OPEN, Ordering::AcqRel, Ordering::Acquire);
         if change.is_ok() {
             self.changed.notify_waiters();
@@ -145,7 +145,7 @@ fn needed(members: &Membership, own: u64) -> usize {
 }
 
 impl Greeter {
-    /// A greeter of the process `own`. One that has promised nothing takes part at once.
+    /// A greeter of the process `own`. A node that has promised nothing takes part at once.
     pub(crate) fn new(
         own: Start,
         state: StateMachine,
@@ -155,7 +155,7 @@ impl Greeter {
         has_promised: bool,
     ) -> Self {
         let now = dialer.peers.clock.now();
-        let starts = file.look(|record| {
+        let starts = file.inspect(|record| {
             dialer.peers.set_cluster(record.cluster);
             Starts::new(&record.starts, now)
         });
@@ -188,7 +188,7 @@ impl Greeter {
             let starts = known.all();
             let is_known =
                 |record: &MemberRecord| (record.settled, &record.starts) == (settled, &starts);
-            let is_news = !self.file.look(is_known);
+            let is_news = !self.file.inspect(is_known);
             self.file.change(|record| (record.settled, record.starts) = (settled, starts));
             is_news
         };
@@ -200,7 +200,7 @@ impl Greeter {
     /// Notes the agreed time durably, so that the node does not go back before it if it starts alone.
     async fn note_time(&self) {
         let agreed_ms = self.dialer.peers.agreed.last_agreed().0;
-        let noted_ms = self.file.look(|record| record.agreed_ms);
+        let noted_ms = self.file.inspect(|record| record.agreed_ms);
         if Duration::from_millis(agreed_ms.abs_diff(noted_ms)) < CLOCK_NOTE_INTERVAL {
             return;
         }
@@ -235,7 +235,7 @@ impl Greeter {
         Err(Refusal::TooEarly)
     }
 
-    /// Answers a greeting. Those that are not members here have nothing to fear from this node.
+    /// Answers a greeting. Nodes that are not members here have nothing to fear from this node.
     pub(super) async fn answer(
         &self,
         members: &Membership,
@@ -262,7 +262,7 @@ impl Greeter {
             }
             (answer, unsaved)
         };
-        let Answer { greeting, other, is_news } = answer;
+        let GreetingReply { greeting, other, is_news } = answer;
         if is_news && let Some(other) = &other {
             let text = match greeting {
                 Greeting::Welcome => refusal(sender, Greeting::Copied, other, &start),
@@ -380,7 +380,7 @@ impl Greeter {
         }
     }
 
-    /// The voters apart from this node, and those that have called it while its gate was closed.
+    /// The voters apart from this node, and the nodes that have called it while its gate was closed.
     fn others(&self, members: &Membership) -> BTreeMap<u64, PeerAddr> {
         let voters: BTreeSet<u64> = members.voter_ids().collect();
         let known = members.nodes().filter(|(id, _)| voters.contains(id));

@@ -16,8 +16,8 @@ use aspen_api::{Level, choice, numbers};
 use bytes::Bytes;
 use net_wire::limits::MAX_ENTRY_BYTES;
 
-use super::heard_time::ToldTime;
 use super::starts::{Greeting, Held, Start};
+use super::time_estimate::TimeReport;
 use crate::limits::{MAX_APPEND_ENTRIES, MAX_RAFT_MESSAGE_BYTES, SNAPSHOT_PART_BYTES};
 use crate::snapshot::SnapshotId;
 use crate::types::MembershipRecord;
@@ -194,7 +194,7 @@ pub(crate) struct RaftRequestFrame {
     /// The random number of the sender's cluster.
     pub cluster: u64,
     /// What the sender knows of log time.
-    pub log_time: ToldTime,
+    pub log_time: TimeReport,
     pub request: RaftRequest,
 }
 
@@ -205,7 +205,7 @@ pub(crate) struct RaftReplyFrame {
     /// The highest feature level that the sender understands.
     pub top_level: Level,
     /// What the sender knows of log time.
-    pub log_time: ToldTime,
+    pub log_time: TimeReport,
     /// Whether the sender's disk has room for more data.
     pub has_room: bool,
     pub reply: RaftReply,
@@ -235,7 +235,7 @@ impl Wire for RaftRequestFrame {
             sender: input.varint()?,
             wall_ms: input.varint()?,
             cluster: input.varint()?,
-            log_time: ToldTime::take(input)?,
+            log_time: TimeReport::take(input)?,
             request: RaftRequest::take(input)?,
         })
     }
@@ -260,7 +260,7 @@ impl Wire for RaftReplyFrame {
         Ok(Self {
             wall_ms: input.varint()?,
             top_level: Level::take(input)?,
-            log_time: ToldTime::take(input)?,
+            log_time: TimeReport::take(input)?,
             has_room: bool::take(input)?,
             reply: RaftReply::take(input)?,
         })
@@ -300,7 +300,7 @@ mod tests {
     use net_types::{EntityId, PeerAddr};
     use proptest::prelude::*;
 
-    const LOG_TIME: ToldTime = ToldTime { term: 4, log_ms: 2 };
+    const LOG_TIME: TimeReport = TimeReport { term: 4, log_ms: 2 };
 
     fn id(term: u64, index: u64) -> EntryId {
         EntryId { term, index }

@@ -14,8 +14,8 @@ use net_wire::Class;
 use tokio::sync::Notify;
 
 use super::cluster_clock::{ClusterClock, PassedTimes};
-use super::heard_time::{HeardTime, ToldTime};
-use super::leader_signs::LeaderSigns;
+use super::leader_contact::LeaderContact;
+use super::time_estimate::{TimeEstimate, TimeReport};
 use super::transport::Transport;
 use crate::clock::Clock;
 
@@ -48,9 +48,9 @@ pub(crate) struct Peers {
     level_changed: Notify,
     /// Whether the last refusal was that of a member that does not know this node.
     was_disowned: AtomicBool,
-    log_time: Mutex<HeardTime>,
+    log_time: Mutex<TimeEstimate>,
     /// When the leader spoke to this node.
-    pub(crate) leader: LeaderSigns,
+    pub(crate) leader: LeaderContact,
 }
 
 impl Peers {
@@ -70,8 +70,8 @@ impl Peers {
             reports: Mutex::default(),
             level_changed: Notify::new(),
             was_disowned: AtomicBool::new(false),
-            log_time: Mutex::new(HeardTime::NONE),
-            leader: LeaderSigns::default(),
+            log_time: Mutex::new(TimeEstimate::NONE),
+            leader: LeaderContact::default(),
         }
     }
 
@@ -110,7 +110,7 @@ impl Peers {
         }
     }
 
-    /// What `peer` said lately: one that is silent may come back as another version.
+    /// The recent report of `peer`: a silent peer may come back as another version.
     fn report_of(&self, peer: u64) -> Option<Report> {
         let report = lock(&self.reports).get(&peer).copied()?;
         (self.clock.now().since(report.at) < REPORT_COUNTS).then_some(report)
@@ -147,8 +147,8 @@ impl Peers {
         !self.was_disowned.swap(is_disowned, Ordering::Relaxed)
     }
 
-    /// What is known of log time.
-    pub(crate) fn log_time(&self) -> HeardTime {
+    /// This node's estimate of log time.
+    pub(crate) fn log_time(&self) -> TimeEstimate {
         *lock(&self.log_time)
     }
 
@@ -158,7 +158,7 @@ impl Peers {
     }
 
     /// Takes in what a member says of log time; the leader, if entries come with it.
-    pub(super) fn hear_log_time(&self, told: ToldTime, has_entries: bool) {
+    pub(super) fn hear_log_time(&self, told: TimeReport, has_entries: bool) {
         let now = self.clock.now();
         let mut known = lock(&self.log_time);
         match has_entries {
@@ -174,10 +174,10 @@ mod tests {
 
     use super::*;
     use crate::clock::SystemClock;
-    use crate::testing::Nowhere;
+    use crate::testing::NullTransport;
 
     fn peers() -> Peers {
-        Peers::new(1, Arc::new(Nowhere), Arc::new(SystemClock::new()), Default::default())
+        Peers::new(1, Arc::new(NullTransport), Arc::new(SystemClock::new()), Default::default())
     }
 
     #[tokio::test(start_paused = true)]

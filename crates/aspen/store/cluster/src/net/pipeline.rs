@@ -32,12 +32,12 @@ const COMMIT_HOLD: Duration = Duration::from_millis(5);
 /// Why an append has no answer.
 pub(super) type RpcError = RPCError<Types>;
 /// An answer for openraft.
-type Answer = Result<StreamAppendResult<Types>, RpcError>;
+type AppendResult = Result<StreamAppendResult<Types>, RpcError>;
 
 /// Answers of one call, the held append's first, and whether more follow them.
-struct Answered {
+struct AppendResults {
     held: Option<Option<LogId>>,
-    result: Answer,
+    result: AppendResult,
     more_follow: bool,
 }
 
@@ -50,8 +50,8 @@ pub(super) struct Pipeline<S, F> {
     input: Option<S>,
     /// An append without entries, and when it goes at the latest.
     held: Option<(AppendEntriesRequest<Types>, Pin<Box<tokio::time::Sleep>>)>,
-    calls: FuturesOrdered<BoxFuture<'static, Answered>>,
-    ready: VecDeque<Answer>,
+    calls: FuturesOrdered<BoxFuture<'static, AppendResults>>,
+    ready: VecDeque<AppendResult>,
     has_sent: bool,
     /// Whether the follower has confirmed an append of this stream; each later one continues it.
     has_matched: bool,
@@ -95,7 +95,7 @@ where
         let call = (self.append)(rpc);
         self.calls.push_back(Box::pin(async move {
             let (result, more_follow) = of_call(call.await, previous, last);
-            Answered { held, result, more_follow }
+            AppendResults { held, result, more_follow }
         }));
     }
 
@@ -123,7 +123,7 @@ fn of_call(
     result: Result<AppendEntriesResponse<Types>, RpcError>,
     previous: Option<LogId>,
     last: Option<LogId>,
-) -> (Answer, bool) {
+) -> (AppendResult, bool) {
     let answer = match result {
         Ok(answer) => answer,
         Err(error) => return (Err(error), false),
@@ -147,7 +147,7 @@ where
     F: Fn(AppendEntriesRequest<Types>) -> C + Unpin,
     C: Future<Output = Result<AppendEntriesResponse<Types>, RpcError>> + Send + 'static,
 {
-    type Item = Answer;
+    type Item = AppendResult;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -159,7 +159,7 @@ where
         }
         this.poll_input(cx);
         match this.calls.poll_next_unpin(cx) {
-            Poll::Ready(Some(Answered { held, result, more_follow })) => {
+            Poll::Ready(Some(AppendResults { held, result, more_follow })) => {
                 this.is_over = !more_follow;
                 let result = match result {
                     Ok(Err(StreamAppendError::Conflict(_))) if this.has_matched => {
@@ -206,7 +206,9 @@ mod tests {
     }
 
     /// What openraft receives for consecutive appends with these replies.
-    async fn answers<const N: usize>(replies: [AppendEntriesResponse<Types>; N]) -> Vec<Answer> {
+    async fn answers<const N: usize>(
+        replies: [AppendEntriesResponse<Types>; N],
+    ) -> Vec<AppendResult> {
         let replies = Mutex::new(VecDeque::from(replies));
         let reply = |_| {
             let reply = replies.lock().unwrap().pop_front().expect("an answer for each call");

@@ -20,10 +20,10 @@ use super::message::{
     RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal, are_consecutive,
 };
 use super::peers::Peers;
-use super::standing::Standing;
+use super::standing::SenderVerdict;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
-use crate::room::Room;
+use crate::room::DiskSpace;
 use crate::runtime::Blocking;
 use crate::snapshot::{ReceiveError, Receiver, SnapshotData, SnapshotFile, SnapshotId};
 use crate::state::Progress;
@@ -87,7 +87,7 @@ impl RaftService {
         let Peers { clock, .. } = &*self.peers;
         let log_time = self.peers.log_time().tell(clock.now());
         let (wall_ms, top_level) = (clock.wall().0, self.top_level);
-        let has_room = self.condition.rooms.get().own == Room::Ample;
+        let has_room = self.condition.rooms.get().own == DiskSpace::Ample;
         RaftReplyFrame { wall_ms, top_level, log_time, has_room, reply }.to_bytes()
     }
 
@@ -150,11 +150,11 @@ impl RaftService {
             let metrics = server.borrow_watched();
             let members = &metrics.membership_config;
             let standing = self.trust.standing(members, frame.sender, from);
-            (standing, (standing == Standing::Unknown).then(|| members.clone()))
+            (standing, (standing == SenderVerdict::Unknown).then(|| members.clone()))
         };
         match members {
             Some(members) => self.trust.ask_members(&members, frame.sender, from).await,
-            None => standing == Standing::Member,
+            None => standing == SenderVerdict::Member,
         }
     }
 
@@ -325,10 +325,10 @@ mod tests {
     use net_disk::MemoryDisk;
     use net_log::WriterDrive;
 
-    use super::super::heard_time::ToldTime;
+    use super::super::time_estimate::TimeReport;
     use super::*;
     use crate::snapshot::Spool;
-    use crate::testing::{Nowhere, addr, entity};
+    use crate::testing::{NullTransport, addr, entity};
     use crate::types::MembershipRecord;
     use crate::{ClusterConfig, ClusterNode};
 
@@ -338,12 +338,12 @@ mod tests {
             blocking: Blocking::Inline,
             ..ClusterConfig::new(MemberId(n), addr(n), Arc::new(MemoryDisk::new()))
         };
-        ClusterNode::start(config, Arc::new(Nowhere)).await.unwrap()
+        ClusterNode::start(config, Arc::new(NullTransport)).await.unwrap()
     }
 
     /// Node 1 asks `node`.
     async fn ask(node: &ClusterNode, request: RaftRequest) -> RaftReply {
-        let log_time = ToldTime { term: 0, log_ms: 0 };
+        let log_time = TimeReport { term: 0, log_ms: 0 };
         let frame = RaftRequestFrame { sender: 1, wall_ms: 0, cluster: 0, log_time, request };
         let reply = node.handle_raft(entity(1), frame.to_bytes()).await;
         RaftReplyFrame::from_bytes(reply).unwrap().reply

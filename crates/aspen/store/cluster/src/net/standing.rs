@@ -1,9 +1,9 @@
 //! Whose messages are heard, as a function of the membership and of what members have said.
 //!
-//! A sender that the membership lists is heard. One that it does not list is in question: an identity
-//! is asked about once at a time, and not again while the answer holds, so that strangers cannot have
-//! the members asked without end. Invariants: at most [`MAX_SENDERS_IN_QUESTION`] identities are in
-//! question, and all of them in the same membership.
+//! A sender that the membership lists is heard. A sender that it does not list is in question: an identity is
+//! asked about once at a time, and not again while the answer holds, so that strangers cannot have the members
+//! asked without end. Invariants: at most [`MAX_SENDERS_IN_QUESTION`] identities are in question, and all of
+//! them in the same membership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) fn is_denied(voters: usize, against: usize) -> bool {
 
 /// What may be done with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum SenderVerdict {
     /// It comes from a member.
     Member,
     /// It does not, or this is being found out; the sender will try again.
@@ -61,7 +61,7 @@ impl Questions {
         sender: u64,
         from: EntityId,
         now: Instant,
-    ) -> Standing {
+    ) -> SenderVerdict {
         if self.at != *stored.log_id() {
             *self = Self { at: *stored.log_id(), by_identity: BTreeMap::new() };
         }
@@ -71,13 +71,13 @@ impl Questions {
         });
         let standing = match self.by_identity.get(&from) {
             Some(Question::Answered { sender: known, is_member: true, .. }) if *known == sender => {
-                Standing::Member
+                SenderVerdict::Member
             }
-            Some(Question::Asked | Question::Answered { .. }) => Standing::Refused,
-            None if self.by_identity.len() >= MAX_SENDERS_IN_QUESTION => Standing::Refused,
+            Some(Question::Asked | Question::Answered { .. }) => SenderVerdict::Refused,
+            None if self.by_identity.len() >= MAX_SENDERS_IN_QUESTION => SenderVerdict::Refused,
             None => {
                 self.by_identity.insert(from, Question::Asked);
-                Standing::Unknown
+                SenderVerdict::Unknown
             }
         };
         if cfg!(debug_assertions) {
@@ -140,19 +140,19 @@ mod tests {
         let life = ANSWER_LIFE.as_millis() as u64;
         let mut questions = Questions::default();
         let mut ask = |sender, ms| questions.standing(&stored, sender, entity(4), at(ms));
-        assert_eq!(ask(4, 0), Standing::Unknown);
-        assert_eq!(ask(4, 1), Standing::Refused, "it is being found out");
+        assert_eq!(ask(4, 0), SenderVerdict::Unknown);
+        assert_eq!(ask(4, 1), SenderVerdict::Refused, "it is being found out");
         questions.answer(&stored, 4, entity(4), true, at(2));
         let mut ask = |sender, ms| questions.standing(&stored, sender, entity(4), at(ms));
-        assert_eq!(ask(4, 3), Standing::Member);
-        assert_eq!(ask(5, 3), Standing::Refused, "a number of another");
-        assert_eq!(ask(4, 2 + life), Standing::Unknown);
+        assert_eq!(ask(4, 3), SenderVerdict::Member);
+        assert_eq!(ask(5, 3), SenderVerdict::Refused, "a number of another");
+        assert_eq!(ask(4, 2 + life), SenderVerdict::Unknown);
         let id = crate::types::log_id(net_log::EntryId { term: 1, index: 9 });
         let changed = StoredMembership::new(Some(id), voters(&[1, 2, 3]));
-        assert_eq!(questions.standing(&changed, 4, entity(4), at(3)), Standing::Unknown);
+        assert_eq!(questions.standing(&changed, 4, entity(4), at(3)), SenderVerdict::Unknown);
         questions.answer(&stored, 4, entity(4), true, at(4));
         let late = questions.standing(&changed, 4, entity(4), at(5));
-        assert_eq!(late, Standing::Refused, "an answer about members that are no more");
+        assert_eq!(late, SenderVerdict::Refused, "an answer about members that are no more");
     }
 
     #[test]
@@ -165,12 +165,12 @@ mod tests {
             EntityId(id)
         };
         for n in 0..MAX_SENDERS_IN_QUESTION {
-            assert_eq!(questions.standing(&stored, 9, stranger(n), at(0)), Standing::Unknown);
+            assert_eq!(questions.standing(&stored, 9, stranger(n), at(0)), SenderVerdict::Unknown);
         }
         let next = stranger(MAX_SENDERS_IN_QUESTION);
-        assert_eq!(questions.standing(&stored, 9, next, at(0)), Standing::Refused);
+        assert_eq!(questions.standing(&stored, 9, next, at(0)), SenderVerdict::Refused);
         questions.withdraw(stranger(0));
-        assert_eq!(questions.standing(&stored, 9, next, at(0)), Standing::Unknown);
+        assert_eq!(questions.standing(&stored, 9, next, at(0)), SenderVerdict::Unknown);
     }
 
     #[test]

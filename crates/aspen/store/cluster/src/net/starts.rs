@@ -99,9 +99,9 @@ pub(crate) struct Starts(BTreeMap<u64, Known>);
 
 /// An answer to a greeting.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct GreetingReply {
     pub(crate) greeting: Greeting,
-    /// If the process is welcome, one that was refused in its place; else the one that is known.
+    /// If the process is welcome, a process that was refused in its place; otherwise the known process.
     pub(crate) other: Option<Start>,
     /// Whether this process or its refusal was not known before.
     pub(crate) is_news: bool,
@@ -119,7 +119,13 @@ impl Starts {
     }
 
     /// Judges a greeting of `node`, which has `held` by now.
-    pub(crate) fn greet(&mut self, node: u64, start: &Start, held: Held, now: Instant) -> Answer {
+    pub(crate) fn greet(
+        &mut self,
+        node: u64,
+        start: &Start,
+        held: Held,
+        now: Instant,
+    ) -> GreetingReply {
         let is_same_node = |known: &&mut Known| known.start.addr.entity_id == start.addr.entity_id;
         let Some(known) = self.0.get_mut(&node).filter(is_same_node) else {
             return self.accept(node, start, held.settled, now);
@@ -137,7 +143,7 @@ impl Starts {
             }
             let told = known.rival.as_ref().filter(|rival| rival.is_told(now));
             let other = told.map(|rival| rival.start.clone());
-            return Answer { greeting: Greeting::Welcome, other, is_news };
+            return GreetingReply { greeting: Greeting::Welcome, other, is_news };
         }
         let rival = match known.rival.take().filter(|rival| rival.start.boot == start.boot) {
             Some(rival) => Rival { last: now, ..rival },
@@ -158,18 +164,18 @@ impl Starts {
         let refused = (greeting != Greeting::Wait).then_some(greeting);
         let is_news = refused.is_some() && rival.refused.is_none();
         known.rival = Some(Rival { refused, ..rival });
-        Answer { greeting, other: Some(known.start.clone()), is_news }
+        GreetingReply { greeting, other: Some(known.start.clone()), is_news }
     }
 
-    fn accept(&mut self, node: u64, start: &Start, settled: u64, now: Instant) -> Answer {
+    fn accept(&mut self, node: u64, start: &Start, settled: u64, now: Instant) -> GreetingReply {
         let start = start.clone();
         let known = Known { start, settled, is_durable: false, heard_at: now, rival: None };
         self.0.insert(node, known);
         debug_assert!(self.0.len() <= MAX_CLUSTER_PEERS, "only members are accepted");
-        Answer { greeting: Greeting::Welcome, other: None, is_news: true }
+        GreetingReply { greeting: Greeting::Welcome, other: None, is_news: true }
     }
 
-    /// Forgets those that are no longer members.
+    /// Forgets the nodes that are no longer members.
     pub(crate) fn keep(&mut self, is_member: impl Fn(u64) -> bool) {
         self.0.retain(|node, _| is_member(*node));
     }
@@ -270,7 +276,7 @@ mod tests {
             (&[(0, 5, 1, 1), (9, 6, 2, 2)], Wait),
             (&[(0, 5, 1, 1), (9, 6, 2, 2), (silence, 6, 2, 2)], Welcome),
             (&[(0, 5, 1, 1), (silence, 6, 2, 2)], Welcome),
-            // What was on its way when the process ended does not mean that it lives.
+            // A message that was in flight when the process ended does not mean that it lives.
             (&[(0, 5, 1, 1), (9, 6, 2, 2), (10, 5, 1, 1), (11, 6, 2, 2)], Wait),
             // A copy of the folder of a process that runs.
             (&[(0, 5, 1, 1), (9, 6, 2, 2), (1_500, 5, 1, 1), (1_600, 6, 2, 2)], Copied),
@@ -298,7 +304,7 @@ mod tests {
             let answer = starts.greet(3, &copy, has(19, 19), at(ms));
             assert_eq!(answer.greeting, Greeting::Outdated, "start {opening}");
         }
-        // What was not committed may be gone.
+        // Uncommitted entries may be gone.
         let answer = starts.greet(3, &start(6, 2, 1), has(20, 0), at(99_000));
         assert_eq!(answer.greeting, Greeting::Welcome);
         assert_eq!(starts.all()[0].settled, 20, "whatever it knows of that after a crash");

@@ -1,16 +1,15 @@
 //! Which sender may speak for which member: asking the members about senders that are not listed.
 //!
-//! Consensus believes what a member says, so only members are heard: their number must come from the
-//! identity that the membership holds for it. The membership that a node knows can be old, though,
-//! and the leader a member that it does not know. So it asks the members that it knows about an unknown
-//! sender. One that counts the sender among the members is enough; the sender
-//! is refused if a majority of the voters, this node included, does not.
+//! Consensus believes what a member says, so only members are heard: their number must come from the identity
+//! that the membership holds for it. The membership that a node knows can be old, though, and the leader a
+//! member that it does not know. So it asks the members that it knows about an unknown sender. One voter that
+//! counts the sender among the members is enough; the sender is refused if a majority of the voters, this node
+//! included, does not.
 //!
-//! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a
-//! quorum could wait without end to be introduced by one that is gone. Where clients need tokens it is
-//! not enough, since a client that holds the secret alone could keep the voters from answering, and
-//! lead. A node that belongs to no cluster yet follows the first leader that finds it: it has nothing
-//! to lose.
+//! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a quorum
+//! could wait without end to be introduced by a member that is gone. Where clients need tokens it is not
+//! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
+//! that belongs to no cluster yet follows the first leader that finds it: it has nothing to lose.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -22,7 +21,7 @@ use net_types::{EntityId, PeerAddr, lock};
 use net_wire::Class;
 
 use super::peers::Peers;
-use super::standing::{Questions, Standing, is_denied, is_listed};
+use super::standing::{Questions, SenderVerdict, is_denied, is_listed};
 use crate::types::{Membership, StoredMembership};
 
 /// Time for members to say whether they know another.
@@ -62,9 +61,9 @@ impl Trust {
         stored: &StoredMembership,
         sender: u64,
         from: EntityId,
-    ) -> Standing {
+    ) -> SenderVerdict {
         match is_listed(stored.membership(), sender, from) {
-            true => Standing::Member,
+            true => SenderVerdict::Member,
             false => lock(&self.questions).standing(stored, sender, from, self.peers.clock.now()),
         }
     }
@@ -98,7 +97,7 @@ impl Trust {
         let mut answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
         while let Some((is_voter, answer)) = answers.next().await {
             match answer {
-                // One that knows better counts, also against a majority.
+                // A voter that knows better counts, also against a majority.
                 Some(true) => return true,
                 Some(false) => against += usize::from(is_voter),
                 None => {}
@@ -193,9 +192,9 @@ mod tests {
         from: EntityId,
     ) -> bool {
         match trust.standing(members, sender, from) {
-            Standing::Member => true,
-            Standing::Refused => false,
-            Standing::Unknown => trust.ask_members(members, sender, from).await,
+            SenderVerdict::Member => true,
+            SenderVerdict::Refused => false,
+            SenderVerdict::Unknown => trust.ask_members(members, sender, from).await,
         }
     }
 

@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex};
 use aspen_api::service::Origin;
 use aspen_api::{
     Action, ApiError, ClientId, ErrorCode, KeySet, NamedRight, Needs, RequestFrame, RequestId,
-    Right, Scope,
+    Right,
 };
-use aspen_auth::{Rejection, Token, TokenId, Verified, Verifier};
+use aspen_auth::{Rejection, TokenId, Verified, Verifier};
 use bytes::Bytes;
 use net_types::{EntityId, NodeId, lock};
 use openraft::Raft;
@@ -32,14 +32,22 @@ use crate::net::ClusterClock;
 use crate::storage::StateMachine;
 use crate::types::{Membership, Types};
 
+/// The keys of the table `token_keys`, as far as the node has read them. Only an administrator adds to them, 32
+/// bytes with each new member.
+#[derive(Debug, Default)]
+pub(super) struct Issuers {
+    pub(super) keys: HashSet<EntityId>,
+    /// Whether the node has read them from a leader since it started. Before, its copy may lack some.
+    pub(super) is_complete: bool,
+}
+
 /// A call that is judged, and what the node knows.
 pub struct AuthContext<'n> {
     pub(super) raft: &'n Raft<Types, StateMachine>,
     pub(super) clock: &'n ClusterClock,
     /// The node's own identity.
     pub(super) own: EntityId,
-    /// The tokens that the store lists, once the node knows them.
-    pub(super) listed: &'n Mutex<Option<HashSet<TokenId>>>,
+    pub(super) issuers: &'n Mutex<Issuers>,
     /// Where it comes from.
     pub origin: Origin,
     /// The token that it shows.
@@ -53,7 +61,7 @@ pub struct Permit {
     pub reach: Option<KeySet>,
     /// Its rights over named things, `None` for all.
     pub rights: Option<Arc<[NamedRight]>>,
-    /// The token that this rests on, and those that it was handed on with.
+    /// See [`Verified::chain`].
     pub tokens: Vec<TokenId>,
     /// See [`Verified::team`].
     pub team: Option<String>,
@@ -81,13 +89,18 @@ pub trait Authorizer: Send + Sync + 'static {
 
     /// Checks a token for a service with rights of its own, also if the node needs none for its requests.
     fn verify(&self, call: &AuthContext<'_>, record: &Bytes) -> Result<Verified, ApiError> {
-        let (is_sure, roots) = (call.knows_issuers(), call.issuers(record));
+        let (is_sure, roots) = (call.knows_issuers(), call.issuers());
         let verifier = Verifier { roots: &roots, caller: call.caller(), now: call.now() };
         verifier.verify(record.clone()).map_err(|rejection| refusal(&rejection, is_sure))
     }
 
     /// Whether every holder of the mesh's secret may do everything.
     fn trusts_mesh(&self) -> bool;
+
+    /// Whether settings name the keys that sign tokens, so that the keys of members do not count.
+    fn has_fixed_issuers(&self) -> bool {
+        false
+    }
 }
 
 /// Trusts every caller that holds the mesh's secret, reserved prefixes included.
@@ -121,8 +134,7 @@ impl Authorizer for TrustMesh {
 /// Checks the tokens of requests.
 #[derive(Debug)]
 pub struct CheckTokens {
-    /// Issuers that are trusted; none means this node and the members, so that a token of one of
-    /// them holds wherever a client is sent.
+    /// Issuers that are trusted; none means the keys of the cluster.
     roots: Vec<EntityId>,
     /// Whether a request without a token is refused, instead of trusted.
     is_required: bool,
@@ -152,7 +164,7 @@ fn refusal(rejection: &Rejection, is_sure: bool) -> ApiError {
 }
 
 impl CheckTokens {
-    /// Trusts `roots`, or the members if there are none.
+    /// Trusts `roots`, or the keys of the cluster if there are none.
     pub fn new(roots: Vec<EntityId>, is_required: bool) -> Self {
         Self { roots, is_required, verified: Mutex::default() }
     }
@@ -163,19 +175,19 @@ impl CheckTokens {
         caller: Option<EntityId>,
         record: &Bytes,
     ) -> Result<Verified, ApiError> {
-        let (now, is_sure) = (call.now(), !self.roots.is_empty() || call.knows_issuers());
-        let roots = match self.roots.is_empty() {
-            true => call.issuers(record),
-            false => self.roots.clone(),
-        };
-        let key = (TokenId::of(record), caller);
+        let (now, key) = (call.now(), (TokenId::of(record), caller));
         let known = lock(&self.verified).get(&key).cloned();
         let holds = |known: &Verified| {
-            (known.valid.0..=known.valid.1).contains(&now) && roots.contains(&known.root)
+            (known.valid.0..=known.valid.1).contains(&now)
+                && (self.has_fixed_issuers() || call.is_issuer(known.root))
         };
         if let Some(known) = known.filter(holds) {
             return Ok(known);
         }
+        let (is_sure, roots) = match self.has_fixed_issuers() {
+            true => (true, self.roots.clone()),
+            false => (call.knows_issuers(), call.issuers()),
+        };
         let verified = Verifier { roots: &roots, caller, now }.verify(record.clone());
         let verified = verified.map_err(|rejection| refusal(&rejection, is_sure))?;
         let mut all = lock(&self.verified);
@@ -223,11 +235,15 @@ impl Authorizer for CheckTokens {
     fn trusts_mesh(&self) -> bool {
         !self.is_required
     }
+
+    fn has_fixed_issuers(&self) -> bool {
+        !self.roots.is_empty()
+    }
 }
 
 impl AuthContext<'_> {
     /// Unix seconds.
-    fn now(&self) -> u64 {
+    pub(super) fn now(&self) -> u64 {
         self.clock.latest_wall().0 / 1_000
     }
 
@@ -250,29 +266,24 @@ impl AuthContext<'_> {
     /// Whether [`Self::issuers`] is complete. A node without a cluster has nothing to catch up with, and tells
     /// that to an operator who calls it through the mesh.
     fn knows_issuers(&self) -> bool {
-        let is_known = lock(self.listed).is_some();
+        let is_known = lock(self.issuers).is_complete;
         is_known || self.caller().is_some() && self.with_members(|all| all.nodes().next().is_none())
     }
 
-    /// Who may have issued a token: the members, this node, and the token's own issuer if the store lists the
-    /// token. A row of the list vouches only for what the forge signs, so it never makes an administrator.
-    fn issuers(&self, record: &Bytes) -> Vec<EntityId> {
-        let is_listed =
-            lock(self.listed).as_ref().is_some_and(|all| all.contains(&TokenId::of(record)));
+    /// The keys of the cluster. The keys of this node and of the members count before the leader has recorded
+    /// them, so that the first token of a cluster holds at once.
+    fn issuers(&self) -> Vec<EntityId> {
         let mut issuers: Vec<_> = self.with_members(|all| {
             all.nodes().map(|(_, member)| member.0.entity_id).chain([self.own]).collect()
         });
-        if is_listed
-            && let Ok(token) = Token::decode(record.clone())
-            && token
-                .claims()
-                .capabilities
-                .iter()
-                .all(|it| it.is_in(&[Scope::Repos, Scope::Pipelines]))
-        {
-            issuers.push(token.claims().issuer);
-        }
+        issuers.extend(&lock(self.issuers).keys);
         issuers
+    }
+
+    /// Whether a key is among [`Self::issuers`].
+    fn is_issuer(&self, key: EntityId) -> bool {
+        let is_recorded = lock(self.issuers).keys.contains(&key);
+        is_recorded || key == self.own || self.is_member(key)
     }
 
     /// Refuses what would let a caller in for good if `lacks_new_secret` says that it has only a mesh secret
@@ -290,7 +301,7 @@ impl AuthContext<'_> {
             right.action != Action::Read && right.over.reserved_prefix().is_some()
         };
         let is_refused = match needs() {
-            Needs::Admin(_) => true,
+            Needs::Admin(_) | Needs::AdminOf(..) => true,
             Needs::Rights(rights) => rights.iter().any(is_reserved),
             Needs::Open | Needs::AnyToken => false,
         };
@@ -301,7 +312,7 @@ impl AuthContext<'_> {
     pub(super) fn is_service(&self, frame: &RequestFrame) -> Result<bool, ApiError> {
         match self.origin {
             Origin::Mesh(from) if frame.is_passed_on => {
-                // One that has just left may ask in good faith; its caller is to ask another.
+                // A member that has just left may ask in good faith; its caller is to ask another.
                 let text = "the node that passes this request on is no member";
                 ensure(self.is_member(from), || unavailable(text)).map(|()| true)
             }

@@ -1,7 +1,6 @@
 //! What a node needs to start.
 
-use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::{Level, MemberId};
@@ -11,7 +10,6 @@ use super::auth::{Authorizer, TrustMesh};
 use crate::clock::{Clock, SystemClock};
 use crate::limits::COMPARE_INTERVAL;
 use crate::runtime::Blocking;
-use aspen_auth::TokenId;
 use aspen_kv::HistoryPolicy;
 use net_disk::{Disk, DiskFile};
 use net_log::{LogOptions, WriterDrive};
@@ -84,8 +82,8 @@ pub struct CheckpointPolicy {
     pub kept_entries: u64,
     /// Bytes of them, which a restart reads.
     pub kept_bytes: u64,
-    /// Bytes of the log kept for followers that need it: those that restart or lag, and those that are
-    /// being sent a snapshot. A restart reads them, about a second each GiB.
+    /// Bytes of the log kept for followers that need it: followers that restart, lag, or are receiving a
+    /// snapshot. A restart reads them, about a second each GiB.
     pub held_bytes: u64,
 }
 
@@ -138,13 +136,9 @@ pub struct ClusterConfig {
     pub addr: PeerAddr,
     /// Tells the mesh's secrets, for tickets.
     pub mesh_secrets: Option<Arc<dyn Fn() -> MeshSecrets + Send + Sync>>,
-    /// Whether a caller may have no mesh secret but one that is about to end. It is then not to learn the new
-    /// one, and not to administer the cluster.
+    /// Whether a caller may have only a mesh secret that is about to end. It is then not to learn the new one,
+    /// and not to administer the cluster.
     pub lacks_new_secret: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
-    /// Tokens that the store lists. Where members are the trusted issuers, these tokens also hold after their
-    /// issuer has left. The program that runs the node keeps the set current. `None` while the node has not
-    /// caught up with the cluster: it cannot tell then whether an issuer is trusted.
-    pub listed_tokens: Arc<Mutex<Option<HashSet<TokenId>>>>,
     /// The version that it tells.
     pub version: String,
     /// The highest feature level that it understands.
@@ -195,7 +189,6 @@ impl ClusterConfig {
             addr,
             mesh_secrets: None,
             lacks_new_secret: Arc::new(|_| false),
-            listed_tokens: Arc::new(Mutex::new(Some(HashSet::new()))),
             version: env!("CARGO_PKG_VERSION").into(),
             top_level: Level::TOP,
             disk,

@@ -1,7 +1,7 @@
 //! The running node. Each method passes the call to the part that does it.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::cluster::{
@@ -20,7 +20,7 @@ use net_log::EntryId;
 use net_types::{EntityId, Instant, PeerAddr, lock};
 use tokio::sync::{Notify, watch};
 
-use super::auth::{AuthContext, Permit};
+use super::auth::{AuthContext, Issuers, Permit};
 use super::consensus::{Consensus, MembersWatch};
 use super::members::{Changed, Members};
 use super::read::ensure_none_revoked;
@@ -53,6 +53,7 @@ pub(super) struct Parts {
     pub(super) drains: Notify,
     /// Tells when a token may have been revoked.
     pub(super) revocations: watch::Sender<()>,
+    pub(super) issuers: Mutex<Issuers>,
 }
 
 impl ClusterNode {
@@ -64,29 +65,16 @@ impl ClusterNode {
     /// Checks a capability token that the caller at `origin` shows to a service with rights of its own.
     /// `UNAUTHORIZED` if it is not valid here, or was revoked; another error if the node cannot tell.
     pub async fn verify_token(&self, origin: Origin, token: Bytes) -> Result<Verified, ApiError> {
-        let Consensus { config, raft, .. } = &*self.0.consensus;
-        let (clock, own) = (&self.0.consensus.peers.agreed, config.addr.entity_id);
-        let call = AuthContext {
-            raft,
-            clock,
-            own,
-            listed: &config.listed_tokens,
-            origin,
-            token: Some(&token),
-        };
-        let verified = config.authorizer.verify(&call, &token)?;
+        let call = self.auth_context(origin, Some(&token));
+        let verified = self.0.consensus.config.authorizer.verify(&call, &token)?;
         ensure_none_revoked(self.0.replica.reader.clone(), verified.chain.clone(), false).await?;
         Ok(verified)
     }
 
-    /// Replaces [`ClusterConfig::listed_tokens`](crate::ClusterConfig::listed_tokens).
-    pub fn set_listed_tokens(&self, tokens: std::collections::HashSet<aspen_auth::TokenId>) {
-        let mut listed = lock(&self.0.consensus.config.listed_tokens);
-        let has_lost_some = listed.as_ref().is_some_and(|old| !old.is_subset(&tokens));
-        *listed = Some(tokens);
-        if has_lost_some {
-            self.0.revocations.send_replace(());
-        }
+    fn auth_context<'n>(&'n self, origin: Origin, token: Option<&'n Bytes>) -> AuthContext<'n> {
+        let Consensus { config, raft, peers, .. } = &*self.0.consensus;
+        let (clock, own) = (&peers.agreed, config.addr.entity_id);
+        AuthContext { raft, clock, own, issuers: &self.0.issuers, origin, token }
     }
 
     /// Answers one message of the service `raft`. `from` is the identity that the transport has
@@ -149,8 +137,8 @@ impl ClusterNode {
         self.0.consensus.watch()
     }
 
-    /// Returns why consensus has ended, once it has without being asked to: storage failed, or there
-    /// is a defect. What was acknowledged is safe; the node can do nothing more but start again.
+    /// Returns why consensus has ended, once it has without being asked to: storage failed, or there is a
+    /// defect. Acknowledged writes are safe; the node can do nothing more but start again.
     pub async fn ended(&self) -> String {
         self.0.consensus.ended().await
     }
@@ -270,7 +258,7 @@ impl ClusterNode {
 
     /// Removes a member, voter or learner, dead or alive, and refuses its identity from now on.
     ///
-    /// One that has left already is refused from now on. `NOT_FOUND` if there was no such member,
+    /// A member that has left already is refused from now on. `NOT_FOUND` if there was no such member,
     /// `CONFLICT` if it is the leader or the only voter.
     pub async fn expunge(&self, id: MemberId) -> Changed {
         self.0.members.expunge(id).await
@@ -284,12 +272,12 @@ impl ClusterNode {
 
     /// Hands leadership to a voter that `is_fit` and has nearly the whole log, and waits until another node
     /// leads. `CONFLICT` if there is no such voter.
-    pub async fn hand_to_one(&self, is_fit: impl Fn(MemberId) -> bool) -> Result<(), ApiError> {
-        self.0.members.hand_to_one(|id| is_fit(MemberId(id))).await
+    pub async fn transfer_to_any(&self, is_fit: impl Fn(MemberId) -> bool) -> Result<(), ApiError> {
+        self.0.members.transfer_to_any(|id| is_fit(MemberId(id))).await
     }
 
-    /// Puts the node's own addresses in place of `old`, the one that members know, and returns once
-    /// the membership has them. Without effect on a node that is no member.
+    /// Puts the node's own addresses in place of `old`, the address that members know, and returns once the
+    /// membership has them. Without effect on a node that is no member.
     pub async fn announce_move(&self, old: SocketAddr) {
         // A copy that is refused must not draw the others to itself.
         self.0.consensus.greeter.gate.opened().await;
@@ -304,7 +292,7 @@ impl ClusterNode {
         let mut tasks = std::mem::take(&mut *lock(&self.0.upkeep.tasks));
         tasks.shutdown().await;
         // What waits for room on the disk would keep the node from its end.
-        self.0.consensus.log.end_patience();
+        self.0.consensus.log.stop_waiting_for_space();
         if let Err(error) = self.0.consensus.raft.shutdown().await {
             tracing::error!(%error, "consensus did not stop cleanly");
         }
@@ -328,10 +316,8 @@ impl Guard for ClusterNode {
         kind: Kind,
         needs: &dyn Fn() -> Needs<'r>,
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
-        let Consensus { config, raft, .. } = &*self.0.consensus;
-        let (clock, own) = (&self.0.consensus.peers.agreed, config.addr.entity_id);
-        let token = frame.token.as_ref();
-        let call = AuthContext { raft, clock, own, listed: &config.listed_tokens, origin, token };
+        let (config, token) = (&self.0.consensus.config, frame.token.as_ref());
+        let call = self.auth_context(origin, token);
         call.ensure_may_stay(&*config.lacks_new_secret, needs)?;
         let mut permit = config.authorizer.authorize(&call, needs)?;
         if let Some(token) = token.filter(|_| permit.tokens.is_empty() && needs().obeys_any_token())
@@ -352,13 +338,11 @@ impl Guard for ClusterNode {
 
     fn token_change(&self, origin: Origin, frame: &RequestFrame) -> BoxFuture<'static, ()> {
         let mut revocations = self.0.revocations.subscribe();
-        let Consensus { config, raft, .. } = &*self.0.consensus;
-        let (clock, own) = (&self.0.consensus.peers.agreed, config.addr.entity_id);
-        let token = frame.token.as_ref();
-        let call = AuthContext { raft, clock, own, listed: &config.listed_tokens, origin, token };
+        let (config, token) = (&self.0.consensus.config, frame.token.as_ref());
+        let call = self.auth_context(origin, token);
         let verified = token.and_then(|token| config.authorizer.verify(&call, token).ok());
         let last_second = verified.map_or(0, |verified| verified.valid.1);
-        let left = last_second.saturating_sub(clock.latest_wall().0 / 1_000).saturating_add(1);
+        let left = last_second.saturating_sub(call.now()).saturating_add(1);
         Box::pin(async move {
             let _ = tokio::time::timeout(Duration::from_secs(left), revocations.changed()).await;
         })

@@ -30,8 +30,8 @@ impl Member for ClusterNode {
         self.0.consensus.peers.agreed.latest_wall()
     }
 
-    fn ensure_room(&self) -> Result<(), aspen_api::ApiError> {
-        self.0.condition.rooms.get().ensure_ample()
+    fn check_disk_space(&self) -> Result<(), aspen_api::ApiError> {
+        self.0.condition.rooms.get().ensure_ample(self.is_leader())
     }
 
     fn leadership(&self, known: Option<u64>) -> BoxFuture<'static, Option<u64>> {

@@ -1,11 +1,12 @@
 //! A member of the cluster: log, state, consensus and the answers to clients.
 //!
-//! [`ClusterNode`] is the handle of parts with one matter each, and each matter has a module. What is decided
-//! is decided by functions of values (`membership`, `level`, `health`, `checkpoint`, `log_time`); the parts
-//! that use them ask, wait and call openraft.
+//! [`ClusterNode`] is the handle of parts with one matter each, and each matter has a module. Pure functions
+//! make the decisions (`membership`, `level`, `health`, `checkpoint`, `log_time`); the parts that use them ask,
+//! wait and call openraft.
 //!
 //! Invariant: a module names only those before it, in the order `consensus`, `search`, `read`, `write`,
-//! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `folder`, `start`.
+//! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`, `folder`,
+//! `start`.
 
 mod auth;
 mod config;
@@ -23,6 +24,7 @@ mod search;
 mod start;
 #[cfg(test)]
 mod tests;
+mod token_keys;
 mod upkeep;
 mod write;
 

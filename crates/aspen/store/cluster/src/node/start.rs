@@ -48,7 +48,7 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         election_timeout_max: timing.lease,
         max_payload_entries: MAX_APPEND_ENTRIES as u64,
         snapshot_policy: SnapshotPolicy::Never,
-        // What is dropped depends on the disk as well, so that the node itself asks for it.
+        // Purging also depends on disk space, so the node requests it itself.
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
         // Followers get entries before the leader's own disk has them. A crash can take such entries
@@ -65,7 +65,7 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
 /// Opens the data folder, and fills it from the backup if one is to be restored.
 fn open_folder(config: &ClusterConfig) -> Result<Folder, StartError> {
     let folder = folder::open(config)?;
-    ensure(!folder.file.look(|record| record.is_outdated), || {
+    ensure(!folder.file.inspect(|record| record.is_outdated), || {
         let text = "the data folder is older than what the node has acknowledged: other members have \
                     refused it";
         StartError::Inconsistent(text.into())
@@ -104,7 +104,7 @@ async fn build(
     let log_store = LogStore::new(log.clone(), read_bytes, state.clone(), blocking);
     let passed = PassedTimes {
         logged: UnixMillis(store.view()?.header().log_time_ms),
-        agreed: UnixMillis(file.look(|record| record.agreed_ms)),
+        agreed: UnixMillis(file.inspect(|record| record.agreed_ms)),
     };
     let peers = Arc::new(Peers::new(id, transport, clock.clone(), passed));
     let append_deadline = (2 * config.timing.lease()).max(MIN_APPEND_DEADLINE);
@@ -159,7 +159,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         tasks: Mutex::default(),
     });
     let backup = Backup::default();
-    let (drains, revocations) = Default::default();
+    let (drains, revocations, issuers) = Default::default();
     Parts {
         consensus,
         condition,
@@ -171,6 +171,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         backup,
         drains,
         revocations,
+        issuers,
     }
 }
 

@@ -12,9 +12,9 @@ use net_log::WriterDrive;
 
 use super::config::ClusterConfig;
 use super::handle::{ClusterNode, Parts};
-use crate::room::{Room, Rooms};
+use crate::room::{DiskSpace, QuorumSpace};
 use crate::runtime::Blocking;
-use crate::testing::{HeldDisk, HeldFiles, Nowhere, addr};
+use crate::testing::{HeldDisk, HeldFiles, NullTransport, addr};
 
 fn config(disk: Arc<dyn Disk>) -> ClusterConfig {
     ClusterConfig {
@@ -25,7 +25,7 @@ fn config(disk: Arc<dyn Disk>) -> ClusterConfig {
 }
 
 async fn start(config: ClusterConfig) -> ClusterNode {
-    let node = ClusterNode::start(config, Arc::new(Nowhere)).await.unwrap();
+    let node = ClusterNode::start(config, Arc::new(NullTransport)).await.unwrap();
     node.init().await.unwrap();
     node
 }
@@ -46,10 +46,10 @@ async fn what_a_proposer_refuses_is_not_proposed() {
     let key = Key::new("k").unwrap();
     let proposals = || replica.proposer.proposals.load(std::sync::atomic::Ordering::Relaxed);
     let before = proposals();
-    condition.rooms.set(Rooms { own: Room::Scarce, is_majority_full: false });
+    condition.rooms.set(QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false });
     let refused = replica.proposer.commit(set(&key), None).await.unwrap_err();
     assert_eq!((refused.code, proposals()), (ErrorCode::DiskFull, before));
-    condition.rooms.set(Rooms::default());
+    condition.rooms.set(QuorumSpace::default());
     let written = replica.proposer.commit(set(&key), None).await.unwrap();
     assert!(matches!(written, Reply::Transact { .. }), "{written:?}");
     assert_eq!(proposals(), before + 1);

@@ -26,7 +26,7 @@ struct Shared<T> {
 
 impl<T> Shared<T> {
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        // A task that panicked while it changed the value left one that is whole.
+        // A task that panicked while it changed the value left a complete value.
         self.value.read().unwrap_or_else(PoisonError::into_inner)
     }
 

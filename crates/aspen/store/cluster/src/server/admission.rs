@@ -31,8 +31,8 @@ pub(super) struct Admission {
 
 #[derive(Default)]
 struct Clients {
-    places: HashMap<EntityId, Place>,
-    /// Bytes of all requests under way, those of members included.
+    places: HashMap<EntityId, ClientLoad>,
+    /// Bytes of all requests under way, including requests of members.
     bytes: usize,
     /// Requests that were refused, by [`Refusal`].
     refused: [u64; 3],
@@ -42,7 +42,7 @@ struct Clients {
 
 /// What a client has under way.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct ClientLoad {
     requests: usize,
     bytes: usize,
 }
@@ -121,7 +121,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Counts a request out; `client` is `None` for one that had no place.
+    /// Counts a request out; `client` is `None` for a request without a slot.
     pub(super) fn leave(&self, client: Option<EntityId>, bytes: usize) {
         let mut clients = lock(&self.clients);
         clients.bytes = clients.bytes.saturating_sub(bytes);

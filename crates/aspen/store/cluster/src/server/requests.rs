@@ -31,7 +31,7 @@ struct Inner {
     node: ClusterNode,
     registry: Arc<Registry>,
     admission: Admission,
-    /// Those that wait for something.
+    /// The requests that wait for something.
     waits: Admission,
     /// Requests that are not answered yet.
     under_way: AtomicU64,
@@ -40,16 +40,16 @@ struct Inner {
 }
 
 /// Counts one request until it is answered or given up.
-struct UnderWay(Arc<Inner>);
+struct InFlightGuard(Arc<Inner>);
 
-impl UnderWay {
+impl InFlightGuard {
     fn begin(server: &Arc<Inner>) -> Self {
         server.under_way.fetch_add(1, Ordering::AcqRel);
         Self(server.clone())
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let was_last = self.0.under_way.fetch_sub(1, Ordering::AcqRel) == 1;
         if was_last && self.0.is_draining.load(Ordering::Relaxed) {
@@ -98,7 +98,7 @@ impl RequestServer {
 
     /// Answers one message of a peer, whose identity the transport has authenticated.
     pub async fn handle(&self, from: EntityId, body: Bytes) -> Bytes {
-        let _under_way = UnderWay::begin(&self.0);
+        let _under_way = InFlightGuard::begin(&self.0);
         if self.0.is_draining.load(Ordering::Relaxed) {
             return refusal(stopped());
         }
@@ -107,7 +107,7 @@ impl RequestServer {
 
     /// Lets a request in.
     ///
-    /// `AT_CAPACITY` beyond the limit of clients, `SERVICE_UNAVAILABLE` beyond those of requests and of
+    /// `AT_CAPACITY` beyond the limit of clients, `SERVICE_UNAVAILABLE` beyond the limits of requests and of
     /// bytes.
     fn admit(
         &self,

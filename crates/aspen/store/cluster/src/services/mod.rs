@@ -13,8 +13,8 @@ use crate::node::ClusterNode;
 pub use members::MembersService;
 pub use node::NodeService;
 
-/// A registry with the core services of `node`, and those of its `systems`. `keys` is the state whose keys
-/// clients see: [`ClusterNode::state`], or something around it.
+/// A registry with the core services of `node`, and the services of its `systems`. `keys` is the state whose
+/// keys clients see: [`ClusterNode::state`], or something around it.
 pub fn core_services(
     node: &ClusterNode,
     keys: impl ReplicatedState,

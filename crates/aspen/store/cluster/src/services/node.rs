@@ -35,7 +35,7 @@ impl NodeService {
     fn health(&self) -> HealthResult {
         let mut health = self.node.health();
         for system in &self.systems {
-            for warning in system.complaints().into_iter().filter(|of| of.prevents.is_none()) {
+            for warning in system.health_problems().into_iter().filter(|of| of.prevents.is_none()) {
                 let mut text = format!("{}: {}", system.family().name, warning.text);
                 text.truncate(text.floor_char_boundary(MAX_HEALTH_REASON_BYTES));
                 health.reasons.push(HealthReason { text, ..warning });

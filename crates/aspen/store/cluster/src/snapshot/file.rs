@@ -9,6 +9,7 @@ use std::time::Duration;
 use aspen_api::codec::{DecodeError, Input, Wire};
 use aspen_kv::limits::{MAX_SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES};
 use aspen_kv::snapshot::SnapshotStream;
+use data_encoding::HEXLOWER;
 
 use crate::condition::ensure;
 use crate::limits::{MAX_SNAPSHOT_BYTES, SNAPSHOT_RETRY};
@@ -44,7 +45,7 @@ impl Wire for SnapshotId {
 
 impl fmt::Display for SnapshotId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 
@@ -226,7 +227,7 @@ impl Spool {
         // A file that will not fit is not begun.
         let bytes = view.tables().bytes();
         ensure_allowed(bytes)?;
-        self.disk.usage()?.ensure_room(bytes)?;
+        self.disk.usage()?.check_disk_space(bytes)?;
         self.written_next.store(next_of(progress.applied), Ordering::Release);
         let written = self.write(view, progress.clone(), applied);
         match &written {
@@ -249,7 +250,7 @@ impl Spool {
         let mut len = 0u64;
         let mut put = |bytes: &[u8]| -> io::Result<()> {
             // Writes of clients need the room more.
-            self.disk.usage()?.ensure_room(bytes.len() as u64)?;
+            self.disk.usage()?.check_disk_space(bytes.len() as u64)?;
             ensure_allowed(len + bytes.len() as u64)?;
             file.write_at(bytes, len)?;
             hasher.update(bytes);

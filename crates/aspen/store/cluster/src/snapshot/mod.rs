@@ -9,7 +9,7 @@
 //! file   magic "ASPENSNP" · version u32 = 2 · chunks, each length u32 and bytes
 //! ```
 //!
-//! Chunks are those of [`aspen_kv::snapshot`]; integers are little-endian.
+//! Chunks have the format of [`aspen_kv::snapshot`]; integers are little-endian.
 
 mod file;
 mod receive;

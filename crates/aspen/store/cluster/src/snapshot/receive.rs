@@ -94,9 +94,9 @@ impl Receiver {
             }
             Err(error) => return Err(error.into()),
         };
-        // What is installed takes as much again, beside the state that it replaces.
+        // The installed state takes as much space again, beside the state that it replaces.
         let needed = (len - received).saturating_add(len);
-        if let Err(error) = self.disk.usage().and_then(|usage| usage.ensure_room(needed)) {
+        if let Err(error) = self.disk.usage().and_then(|usage| usage.check_disk_space(needed)) {
             self.disk.remove(&name)?;
             return Err(error.into());
         }

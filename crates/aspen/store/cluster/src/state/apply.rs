@@ -1,8 +1,8 @@
 //! Applying entries of the log to the newest state.
 //!
-//! A batch changes the state as a whole or ends it: after an error the state takes no more entries. What is
-//! small and in memory is applied where it is; everything else to a copy, so that readers, and with them
-//! the thread that keeps peers informed, never wait for a disk.
+//! A batch changes the state as a whole or ends it: after an error the state takes no more entries. Small
+//! changes in memory are applied in place; everything else to a copy, so that readers, and with them the thread
+//! that keeps peers informed, never wait for a disk.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -10,7 +10,7 @@ use std::time::Instant;
 use aspen_api::Revision;
 use aspen_kv::{
     Applier, Header, Proposal, ProposalError, Reply, StateError, WriteTables, quick_cost,
-    tell_watchers,
+    wake_watchers,
 };
 use net_types::{Guard, lock, lock_for_disk};
 use openraft::entry::RaftEntry as _;
@@ -40,7 +40,7 @@ impl Batch {
 }
 
 impl Store {
-    /// Reads the commands of entries. One that this program does not understand ends the state before
+    /// Reads the commands of entries. An entry that this program does not understand ends the state before
     /// anything is changed.
     pub(crate) fn decode(&self, entries: Vec<RaftEntry>) -> Result<Batch, StoreError> {
         let proposals: Result<Vec<_>, _> =
@@ -125,7 +125,7 @@ impl Store {
             current.check_invariants(self.durable_next());
         }
         let first = entries.first().map_or(0, |entry| entry.log_id().index());
-        tell_watchers(
+        wake_watchers(
             (&current.state.tables, &header),
             Revision(first.saturating_sub(1)),
             &self.watchers,

@@ -68,7 +68,7 @@ impl Store {
     fn commit(&self, frozen: &Frozen) -> Result<(), StoreError> {
         self.tree.add(frozen.progress.to_note(), |files| {
             for table in TableId::ALL {
-                // What was superseded is read by few; the rest by the next entries already.
+                // Superseded rows are rarely read; the next entries read the other rows.
                 let is_warm = !matches!(table, TableId::History | TableId::Changes);
                 for (key, value) in frozen.layer.changes(*table) {
                     match is_warm {

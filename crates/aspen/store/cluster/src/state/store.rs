@@ -313,7 +313,7 @@ impl Store {
     }
 
     /// Has the files looked at as after a checkpoint.
-    pub(crate) fn look_at_files(&self) {
+    pub(crate) fn check_files(&self) {
         self.written.notify_one();
     }
 

@@ -13,7 +13,7 @@ use aspen_lsm::{Row as FileRow, Rows as FileRows, TreeError, View};
 
 use super::layer::{Changes, Layer, Row};
 use super::row_key::RowKey;
-use gaps::{Gaps, Stretch, next_of};
+use gaps::{Gaps, KeySpan, next_of};
 
 /// Removed rows that a walk passes before the stretch is worth remembering.
 const PASSED_ROWS: usize = 64;
@@ -159,7 +159,7 @@ pub struct Rows<'a> {
     /// Removed rows that were passed.
     passed: usize,
     /// The whole range, until its first row is found.
-    range: Option<(&'a Gaps, Stretch)>,
+    range: Option<(&'a Gaps, KeySpan)>,
 }
 
 impl<'a> Rows<'a> {

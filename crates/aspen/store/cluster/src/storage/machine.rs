@@ -60,7 +60,7 @@ impl StateMachine {
         &self.log
     }
 
-    /// Where snapshot files are.
+    /// The store of snapshot files.
     pub(crate) fn spool(&self) -> &Arc<Spool> {
         &self.spool
     }
@@ -84,7 +84,7 @@ impl StateMachine {
     ) -> io::Result<T> {
         loop {
             match write().await {
-                Err(error) if is_full(&error) && self.log.is_patient() => {
+                Err(error) if is_full(&error) && self.log.waits_for_space() => {
                     tracing::warn!(%error, "the state is written once there is room");
                     tokio::time::sleep(ROOM_PAUSE).await;
                 }

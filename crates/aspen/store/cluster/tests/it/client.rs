@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_api::cluster::{Faculty, GetHealth, HealthReason, HealthStatus};
+use aspen_api::cluster::{GetHealth, HealthCheck, HealthReason, HealthStatus};
 use aspen_api::kv::{
     Compare, Consistency, Lifetime, ReadKey, ReadResult, ScanKeys, Transact, TransactionOperation,
     WriteOperation,
@@ -71,9 +71,9 @@ impl Service for Unwell {
         Routes::default()
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         let reason = |prevents| HealthReason { prevents, text: "slow".repeat(100) };
-        vec![reason(None), reason(Some(Faculty::Readable))]
+        vec![reason(None), reason(Some(HealthCheck::Readable))]
     }
 }
 
@@ -84,7 +84,7 @@ async fn health_has_the_warnings_of_systems_and_the_node_stays_ready() {
     let services = core_services(node, node.state(), &metrics, vec![Arc::new(Unwell)]).unwrap();
     let server = RequestServer::new(node.clone(), services, DEFAULT_MAX_CLIENTS);
     let health = server.services(Origin::Process).call(None, GetHealth {}).await.unwrap();
-    assert_eq!((health.status, health.can(Faculty::Writable)), (HealthStatus::Degraded, true));
+    assert_eq!((health.status, health.can(HealthCheck::Writable)), (HealthStatus::Degraded, true));
     assert!(matches!(&health.reasons[..], [only] if only.text.starts_with("unwell: slow")));
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_api::ErrorCode;
-use aspen_api::cluster::{Done, Faculty, GetClusterState, HealthStatus, Ping, RaftState};
+use aspen_api::cluster::{Done, GetClusterState, HealthCheck, HealthStatus, Ping, RaftState};
 use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, KeyValueStore, RequestId, Response, Revision};
 use aspen_cluster::disk::Disk;
@@ -24,10 +24,10 @@ async fn one_node_serves_alone_once_it_is_initialized() {
     send(node, Ping {}).await.unwrap();
     assert_eq!(code(put(node, "a", "1").await), ErrorCode::NotInitialized);
     assert_eq!(code(get(node, "a").await), ErrorCode::NotInitialized);
-    assert!(!node.can(Faculty::Readable));
+    assert!(!node.can(HealthCheck::Readable));
     node.init().await.unwrap();
     assert_eq!(code(node.init().await), ErrorCode::Conflict);
-    assert!(node.can(Faculty::Readable));
+    assert!(node.can(HealthCheck::Readable));
     put(node, "a", "1").await.unwrap();
     assert_eq!(get(node, "a").await.unwrap().as_deref(), Some("1"));
     assert_eq!(node.health().status, HealthStatus::Healthy);
@@ -77,7 +77,7 @@ async fn health_tells_of_silent_members_and_a_survivor_alone_is_not_healthy() {
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_secs(2)).await;
             assert_eq!(status(&cluster, survivor), HealthStatus::Unhealthy);
-            assert!(!cluster.nodes[&survivor].can(Faculty::Readable));
+            assert!(!cluster.nodes[&survivor].can(HealthCheck::Readable));
         }
         cluster.start(3).await;
         cluster.start(3 - survivor).await;
@@ -108,7 +108,7 @@ async fn without_a_majority_callers_hear_soon_who_is_silent_and_for_how_long() {
         assert_eq!(error.code, ErrorCode::NoQuorum, "nothing is proposed");
         cluster.start(3).await;
         cluster.leader().await;
-        until(|| node.can(Faculty::Readable).then_some(())).await;
+        until(|| node.can(HealthCheck::Readable).then_some(())).await;
         cluster.leader().await;
         until(|| (node.members().age_ms == 0).then_some(())).await;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::cluster::{Faculty, HealthReason, HealthStatus};
+use aspen_api::cluster::{HealthCheck, HealthReason, HealthStatus};
 use aspen_api::kv::Consistency;
 use aspen_api::{ErrorCode, MemberId};
 use aspen_cluster::disk::{FsDisk, MemoryDisk};
@@ -129,7 +129,7 @@ async fn a_leader_that_cannot_write_a_snapshot_goes_on_and_sends_it_later() {
     mesh.attach(2, &follower);
     leader.add_learner(MemberId(2), addr(2)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert!(leader.can(Faculty::Alive));
+    assert!(leader.can(HealthCheck::Alive));
     assert_eq!(follower.applied(), None);
     let reasons = || leader.health().reasons;
     assert!(reasons().iter().any(|reason| reason.text.contains("cannot be written here")));
@@ -350,7 +350,7 @@ async fn a_removed_leader_changes_no_members() {
     cluster.change_voters(&[MemberId(2), MemberId(3)]).await;
     let refused = leader.add_learner(MemberId(1), addr(1)).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::NotLeader);
-    assert!(leader.can(Faculty::Alive));
+    assert!(leader.can(HealthCheck::Alive));
 }
 
 #[tokio::test(start_paused = true)]
@@ -396,7 +396,7 @@ async fn an_expunged_member_is_gone_for_good() {
 }
 
 /// Runs `first` to the point where it waits for others, then `second` to its end, then `first`.
-async fn overtaken<A, B>(
+async fn interleave<A, B>(
     first: impl Future<Output = A>,
     second: impl Future<Output = B>,
 ) -> (A, B) {
@@ -417,7 +417,7 @@ async fn a_member_that_is_expunged_takes_no_other_along() {
     let leader = cluster.nodes[&1].clone();
     leader.add_learner(MemberId(4), addr(4)).await.unwrap();
     let promoting = leader.promote(MemberId(4), None, true);
-    let (expunged, promoted) = overtaken(leader.expunge(MemberId(3)), promoting).await;
+    let (expunged, promoted) = interleave(leader.expunge(MemberId(3)), promoting).await;
     promoted.unwrap();
     let voters = expunged.unwrap().nodes;
     assert!(voters.iter().all(|node| node.is_voter));
@@ -434,7 +434,7 @@ async fn one_number_is_given_to_one_of_two_nodes_that_ask_for_it() {
     cluster.mesh.attach(44, &twin);
     let leader = cluster.nodes[&1].clone();
     let late = leader.add_learner(MemberId(4), addr(4));
-    let (late, early) = overtaken(late, leader.add_learner(MemberId(4), addr(44))).await;
+    let (late, early) = interleave(late, leader.add_learner(MemberId(4), addr(44))).await;
     early.unwrap();
     assert_eq!(late.unwrap_err().code, ErrorCode::Conflict);
     let state = leader.cluster_state();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use aspen_api::cluster::Faculty;
+use aspen_api::cluster::HealthCheck;
 use aspen_api::kv::{Consistency, ReadKey, ReadResult};
 use aspen_api::{ErrorCode, KeyValueStore, RequestFrame, RequestId, Response};
 use aspen_auth::{Audience, Capability, Claims, Token, revocation_key};
@@ -29,7 +29,7 @@ async fn a_restarted_node_holds_what_it_held_and_leads_again() {
         cluster.start(1).await;
         assert_eq!(cluster.leader().await, 1);
         let node = cluster.nodes[&1].clone();
-        until(|| node.can(Faculty::Readable).then_some(())).await;
+        until(|| node.can(HealthCheck::Readable).then_some(())).await;
         assert_eq!(keys(&node, Consistency::Linearizable).await.len(), 40 + round);
         put(&node, &format!("round{round}"), "v").await.unwrap();
     }
@@ -218,47 +218,36 @@ async fn a_leader_that_has_not_applied_a_revocation_yet_does_not_accept_the_toke
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_list_of_issued_tokens_vouches_only_for_rights_in_the_forge() {
-    let settings = config(1, Arc::new(MemoryDisk::new()));
-    let node = ClusterNode::start(settings, Mesh::default().end(1)).await.unwrap();
-    node.init().await.unwrap();
-    let stranger = EntityKeypair::from_seed([5; 32]);
+/// What a node says to the token of an administrator that a key has signed.
+async fn verdict(node: &ClusterNode, issuer: &EntityKeypair) -> Result<(), ErrorCode> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    for (may, is_valid) in [("repo-read:app", true), ("admin", false), ("policy:app", false)] {
-        let (issuer, all) = (stranger.entity_id(), vec![may.parse().unwrap()]);
-        let claims = Claims::root(issuer, Audience::Bearer {}, all, now, now + 3_600);
-        let token = Token::sign(&stranger, claims).unwrap();
-        node.set_listed_tokens([token.id()].into());
-        let origin = aspen_api::service::Origin::Process;
-        let verified = node.verify_token(origin, token.record().clone()).await;
-        assert_eq!(verified.is_ok(), is_valid, "{may}");
-    }
+    let all = vec![Capability::ClusterAdmin {}];
+    let claims = Claims::root(issuer.entity_id(), Audience::Bearer {}, all, now, now + 3_600);
+    let token = Token::sign(issuer, claims).unwrap();
+    let origin = aspen_api::service::Origin::Door("http");
+    node.verify_token(origin, token.record().clone()).await.map(drop).map_err(|error| error.code)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_refuses_no_issuer_before_it_knows_the_list_of_tokens() {
-    let known = config(1, Arc::new(MemoryDisk::new()));
-    let settings = ClusterConfig { listed_tokens: Arc::default(), ..known };
-    let node = ClusterNode::start(settings, Mesh::default().end(1)).await.unwrap();
-    node.init().await.unwrap();
-    let former = EntityKeypair::from_seed([5; 32]);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let all = vec!["repo-read:app".parse().unwrap()];
-    let claims = Claims::root(former.entity_id(), Audience::Bearer {}, all, now, now + 3_600);
-    let token = Token::sign(&former, claims).unwrap();
-    let check = async || {
-        let origin = aspen_api::service::Origin::Door("http");
-        node.verify_token(origin, token.record().clone())
-            .await
-            .map(drop)
-            .map_err(|error| error.code)
-    };
-    assert_eq!(check().await, Err(ErrorCode::ServiceUnavailable));
-    node.set_listed_tokens([token.id()].into());
-    assert_eq!(check().await, Ok(()));
-    node.set_listed_tokens([].into());
-    assert_eq!(check().await, Err(ErrorCode::Unauthorized));
+async fn a_member_without_a_quorum_accepts_the_keys_that_it_has_and_refuses_no_others() {
+    let [former, stranger] = [5, 6].map(|seed| EntityKeypair::from_seed([seed; 32]));
+    let mut cluster = TestCluster::formed(2).await;
+    let leader = cluster.leader().await;
+    let row = key(&format!("_sys:token-key/{}", former.entity_id()));
+    // The key of node 9, added at time 0.
+    cluster.nodes[&leader].store().set(row, Bytes::from_static(&[9, 0])).await.unwrap();
+    cluster.stop(3 - leader).await;
+    cluster.stop(leader).await;
+    cluster.start(leader).await;
+    let node = cluster.nodes[&leader].clone();
+    assert_eq!(verdict(&node, &former).await, Err(ErrorCode::ServiceUnavailable));
+    tokio::spawn(node.clone().follow_token_keys());
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(verdict(&node, &former).await, Ok(()));
+    assert_eq!(verdict(&node, &stranger).await, Err(ErrorCode::ServiceUnavailable));
+    cluster.start(3 - leader).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(verdict(&node, &stranger).await, Err(ErrorCode::Unauthorized));
 }
 
 /// Settings of a node on the file system, in real time.

@@ -21,13 +21,13 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     poll(pin!(future)).expect("the store in memory waits for nothing")
 }
 
-fn watch(store: &Store<Arc<MemoryStore>>, from: u64) -> impl Future<Output = Answer> + '_ {
+fn watch(store: &Store<Arc<MemoryStore>>, from: u64) -> impl Future<Output = FollowResult> + '_ {
     let prefix: Prefix = "app/".parse().unwrap();
     let request = ReadChanges { wait_ms: 1_000, ..ReadChanges::since(prefix, Revision(from)) };
     store.changes(request)
 }
 
-type Answer = Result<ChangesResult, ApiError>;
+type FollowResult = Result<ChangesResult, ApiError>;
 
 #[test]
 fn a_request_for_changes_ends_with_the_first_one_or_with_its_time() {

@@ -15,11 +15,12 @@ use aspen_kv::{
     Command, MemoryTables, Proposal, ProposalError, Renewal, Reply, StepResult, TableId,
     TickResult, WriteTables,
 };
+use data_encoding::HEXLOWER;
 
 use crate::store::key;
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 fn operations() -> Vec<WriteOperation> {

@@ -54,7 +54,7 @@ request! {
     kind: |_| Kind::Node;
     needs: |open| needs(open.rights);
 
-    /// Releases the blobs that no row of the store needs any more, such as those of deleted S3 objects.
+    /// Releases the blobs that no row of the store needs any more, such as the blobs of deleted S3 objects.
     pub struct ReleaseBlobs {
         /// Blobs that were stored within this time stay, in milliseconds.
         pub age_ms: u64,

@@ -53,7 +53,7 @@ impl ClusterBlobs {
     /// `FORBIDDEN` if the client's token allows less than `rights`.
     pub async fn open(client: &Client, rights: Rights) -> Result<Self, ApiError> {
         let access = Access::open(client, OpenBlobs { rights }, |opened| opened.ttl_ms).await?;
-        let blobs = Blobs::through(client.node(), access.member()).patience(PATIENCE);
+        let blobs = Blobs::through(client.node(), access.member()).with_timeout(PATIENCE);
         Ok(Self { blobs, access })
     }
 

@@ -2,6 +2,7 @@
 
 use aspen_api::{ApiError, ErrorCode};
 use net_blobs::BlobError;
+use net_types::Failure;
 use thiserror::Error;
 
 /// A failure to use the blobs of a cluster.
@@ -38,5 +39,14 @@ impl From<BlobsError> for ApiError {
             | BlobError::Unreachable(_) => ErrorCode::ServiceUnavailable,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+impl From<BlobsError> for Failure {
+    fn from(error: BlobsError) -> Self {
+        match error {
+            BlobsError::Request(error) => error.into(),
+            BlobsError::Blob(error) => error.into(),
+        }
     }
 }

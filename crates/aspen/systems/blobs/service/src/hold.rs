@@ -113,8 +113,8 @@ impl Hold {
     }
 }
 
-/// The blobs of a cluster, for systems whose rows refer to blobs. The name in the options must be one that a
-/// table declares with [`Table::blobs`]. Cheap to clone.
+/// The blobs of a cluster, for systems whose rows refer to blobs. A table must declare the name in the options
+/// with [`Table::blobs`]. Cheap to clone.
 #[derive(Clone)]
 pub struct RowBlobs {
     blobs: Blobs,

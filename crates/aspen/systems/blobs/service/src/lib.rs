@@ -16,8 +16,8 @@
 //! # }
 //! ```
 //!
-//! Invariants: a node without a valid grant neither reads nor stores anything; a blob that a row needs is
-//! never released, nor one that is held for a row ([`RowBlobs`]).
+//! Invariants: a node without a valid grant neither reads nor stores anything; a blob that a row needs is never
+//! released, nor is a blob that is held for a row ([`RowBlobs`]).
 
 mod access;
 mod client;

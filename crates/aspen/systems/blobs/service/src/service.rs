@@ -8,8 +8,14 @@ use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 use aspen_part::{Part, Site};
 use net_blobs::Sweep;
+use net_blobs::limits::MAX_PIECE_BYTES;
+use net_disk::DiskUsage;
 
-use crate::{Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, hold, sweep};
+use crate::{Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, hold, sweep};
+
+/// A member with a full disk answers writers so much later. A client uses the first member that answers, so it
+/// finds one with room. It is not refused, since the member may have the pieces of its upload already.
+const FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the
 /// node's blobs.
@@ -30,18 +36,20 @@ impl Service for BlobService {
 
     fn routes(self: Arc<Self>) -> Routes {
         let site = Arc::new(self.site.clone());
-        Routes::default()
-            .on(&Arc::new(self.clients.clone()), open)
-            .on(&site, release)
-            .on(&site, hold)
+        Routes::default().on(&self, open).on(&site, release).on(&site, hold)
     }
 }
 
 async fn open(
-    clients: Arc<Clients>,
+    service: Arc<BlobService>,
     caller: Caller,
     request: OpenBlobs,
 ) -> Result<Opened, ApiError> {
+    let BlobService { site, clients } = &*service;
+    let is_full = |disk| site.room.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
+    if request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full) {
+        tokio::time::sleep(FULL_DELAY).await;
+    }
     match caller.origin {
         Origin::Mesh(entity) => clients.admit(entity.node_id(), request.rights.into(), caller.team),
         Origin::Process | Origin::Door(_) => {

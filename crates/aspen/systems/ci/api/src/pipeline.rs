@@ -146,7 +146,7 @@ impl Pipeline {
     }
 }
 
-/// The jobs, each after those that it waits for. Jobs in or behind a cycle are missing.
+/// The jobs, each after its dependencies. Jobs in or behind a cycle are missing.
 pub(crate) fn order(jobs: &[JobSpec]) -> Vec<usize> {
     let (mut order, mut is_placed) = (Vec::new(), vec![false; jobs.len()]);
     while let Some(next) = (0..jobs.len())

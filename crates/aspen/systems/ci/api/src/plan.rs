@@ -41,7 +41,7 @@ impl JobSpec {
 }
 
 impl Pipeline {
-    /// The jobs of a new run. All wait, but those that `when` leaves out.
+    /// The jobs of a new run. All jobs wait, except the jobs that `when` excludes.
     pub fn first_jobs(&self, run: &RunSummary) -> Vec<RunJob> {
         let job = |(spec, is_left_out): (&JobSpec, bool)| RunJob {
             stage: spec.stage.clone(),
@@ -78,7 +78,7 @@ impl Pipeline {
         (time_ms, Stop { status: RunStatus::Failed, note })
     }
 
-    /// Queues the jobs that can start, skips those that never can, and updates the summary. The run has the
+    /// Queues the jobs that can start, skips the jobs that never can, and updates the summary. The run has the
     /// jobs of [`Pipeline::first_jobs`]. With `stop`, no job is queued.
     pub fn advance(&self, run: &mut Run, stop: Option<&Stop>, now_ms: u64) {
         let left_out = self.left_out(&run.summary.ref_name, run.summary.patch.is_some());

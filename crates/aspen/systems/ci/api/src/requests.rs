@@ -1,7 +1,7 @@
 //! What users ask about pipelines. The leader answers.
 //!
-//! Rights are those of the repository, as in `aspen_forge::requests`. Reading needs the role `read`, and no
-//! right to jobs or blobs. A run that does not exist, or is no longer kept, is `NOT_FOUND`.
+//! The repository's rights apply, as in `aspen_forge::requests`. Reading needs the role `read`, and no right to
+//! jobs or blobs. A run that does not exist, or is no longer kept, is `NOT_FOUND`.
 
 use aspen_api::kv::Consistency;
 use aspen_api::{Kind, Needs, Right, Role, Scope, family, record, request};

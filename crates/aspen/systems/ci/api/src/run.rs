@@ -179,7 +179,7 @@ record! {
     pub struct FileError {
         /// Where it is, such as `stages[0].jobs[1].name`; empty for the whole file.
         pub place: String [MAX_RUN_NOTE_BYTES],
-        /// What is wrong, and what to write.
+        /// The mistake, and how to fix it.
         pub problem: String [MAX_RUN_NOTE_BYTES],
     }
 }

@@ -6,7 +6,7 @@ use std::pin::pin;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
 use aspen_ci::{Archive, RunSummary};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use aspen_jobs::shell::PackedBlob;
 use bytes::{Buf, Bytes};
 use futures_util::TryStreamExt;
@@ -60,14 +60,14 @@ impl Pipelines {
         &self,
         run: &RunSummary,
         input: impl Read + Send + 'static,
-    ) -> Answer<(Archive, Hold)> {
+    ) -> ApiResult<(Archive, Hold)> {
         let (blobs, options) = (self.row_blobs(run), KeepOptions::named(BLOB_NAME));
         let (stored, hold) = blobs.put(input, &options).await.map_err(blob_error)?;
         Ok((Archive { blob: stored.hash, bytes: stored.data.bytes }, hold))
     }
 
     /// Stores the files of a run's commit as a tar archive.
-    pub(crate) async fn store_source(&self, run: &RunSummary) -> Answer<(Archive, Hold)> {
+    pub(crate) async fn store_source(&self, run: &RunSummary) -> ApiResult<(Archive, Hold)> {
         let git = self.forge.open(&run.repo).await?.git;
         let _turn = self.archiving.acquire().await;
         let (sender, pieces) = mpsc::channel(4);
@@ -98,7 +98,7 @@ impl Pipelines {
         &self,
         run: &RunSummary,
         packed: &PackedBlob,
-    ) -> Answer<(Archive, Hold)> {
+    ) -> ApiResult<(Archive, Hold)> {
         let blob = packed.blob.parse().map_err(|_| not_found("the worker named no blob"))?;
         let (blobs, options) = (self.row_blobs(run), KeepOptions::named(BLOB_NAME));
         let hold = blobs.take_over(blob, packed.hold, &options).await.map_err(blob_error)?;
@@ -111,7 +111,7 @@ impl Pipelines {
         archive: Archive,
         from: u64,
         limit: usize,
-    ) -> Answer<Bytes> {
+    ) -> ApiResult<Bytes> {
         let Archive { blob, bytes } = archive;
         let range = from.min(bytes)..from.saturating_add(limit as u64).min(bytes);
         if range.is_empty() {

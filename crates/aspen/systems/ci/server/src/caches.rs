@@ -12,7 +12,7 @@ use aspen_ci::limits::MAX_PIPELINE_CACHES;
 use aspen_ci::requests::{CacheList, RemoveCaches};
 use aspen_ci::{Archive, Cache, CacheLevel, JobState, RunStatus, RunSummary, SavedCache, Trigger};
 use aspen_forge::{RefName, RepoId, RepoName};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use aspen_jobs::shell::PackedBlob;
 
 use crate::limits::{MAX_FAILURES_WITH_CACHE, PIPELINE_CACHE_TIME};
@@ -43,11 +43,11 @@ fn choose<'c>(
 }
 
 impl Pipelines {
-    async fn caches(&self, repo: RepoId) -> Answer<Vec<SavedCache>> {
+    async fn caches(&self, repo: RepoId) -> ApiResult<Vec<SavedCache>> {
         Ok(CACHES.scan().under(&repo).all(&self.site.store).await?.values().collect())
     }
 
-    async fn fingerprint(&self, run: &RunSummary, cache: &Cache) -> Answer<String> {
+    async fn fingerprint(&self, run: &RunSummary, cache: &Cache) -> ApiResult<String> {
         let mut hasher = blake3::Hasher::new();
         for path in &cache.paths {
             hasher.update(path.as_str().as_bytes()).update(b"\0");
@@ -63,7 +63,7 @@ impl Pipelines {
     }
 
     /// Whether a job has failed so often in the runs before this one that its cache may be the cause.
-    async fn keeps_failing(&self, rows: &RunRows, job: &str) -> Answer<bool> {
+    async fn keeps_failing(&self, rows: &RunRows, job: &str) -> ApiResult<bool> {
         let run = &rows.run.summary;
         let is_asked = matches!(run.trigger, Trigger::Manual | Trigger::Rerun);
         let (count, own) = (if is_asked { 1 } else { MAX_FAILURES_WITH_CACHE }, run.own_ref());
@@ -86,7 +86,7 @@ impl Pipelines {
         rows: &RunRows,
         job: &str,
         cache: &Cache,
-    ) -> Answer<Option<Archive>> {
+    ) -> ApiResult<Option<Archive>> {
         let (run, mut all) = (&rows.run.summary, self.caches(rows.id.repo).await?);
         all.retain(|one| one.key == cache.key);
         // The job of a removed repository is submitted only to be cancelled.
@@ -112,7 +112,7 @@ impl Pipelines {
         rows: &RunRows,
         cache: &Cache,
         packed: &PackedBlob,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let (run, repo) = (&rows.run.summary, rows.id.repo);
         let fingerprint = self.fingerprint(run, cache).await?;
         let (archive, hold) = self.adopt(run, packed).await?;
@@ -140,14 +140,14 @@ impl Pipelines {
         Ok(())
     }
 
-    pub(crate) async fn list_caches(&self, name: &RepoName) -> Answer<CacheList> {
+    pub(crate) async fn list_caches(&self, name: &RepoName) -> ApiResult<CacheList> {
         let mut caches = self.caches(self.forge.repo(name).await?.id).await?;
         // Two leaders can each add one at the same time.
         caches.truncate(LEVELS.len() * MAX_PIPELINE_CACHES);
         Ok(CacheList { caches })
     }
 
-    pub(crate) async fn remove_caches(&self, remove: &RemoveCaches) -> Answer<CacheList> {
+    pub(crate) async fn remove_caches(&self, remove: &RemoveCaches) -> ApiResult<CacheList> {
         let repo = self.forge.repo(&remove.repo).await?.id;
         let mut list = self.list_caches(&remove.repo).await?;
         list.caches.retain(|one| remove.key.as_ref().is_none_or(|key| one.key == *key));

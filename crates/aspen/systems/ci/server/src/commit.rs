@@ -5,7 +5,7 @@ use aspen_ci::limits::{MAX_PIPELINE_BYTES, MAX_RUN_NOTE_BYTES};
 use aspen_ci::{FileError, Pipeline, Triggers, cut};
 use aspen_forge::Oid;
 use aspen_forge::limits::MAX_TITLE_BYTES;
-use aspen_forge_server::{Answer, Event, Forge, Git, PIPELINE_FILE};
+use aspen_forge_server::{ApiResult, Event, Forge, Git, PIPELINE_FILE};
 use bytes::Bytes;
 
 use crate::limits::MAX_CHANGED_PATH_BYTES;
@@ -20,13 +20,13 @@ pub(crate) struct Definition {
 }
 
 /// Does work whose time the author of a commit chooses, on a thread that may wait.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Answer<T> {
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> ApiResult<T> {
     tokio::task::spawn_blocking(work).await.map_err(|_| unavailable("the node stops"))
 }
 
 impl Definition {
     /// `None` if the commit has no pipeline.
-    pub(crate) async fn read(git: &Git, commit: Oid) -> Answer<Option<Self>> {
+    pub(crate) async fn read(git: &Git, commit: Oid) -> ApiResult<Option<Self>> {
         let found = git.objects(&[format!("{commit}:{PIPELINE_FILE}")]).await?.pop().flatten();
         let Some((blob, _)) = found.filter(|(_, kind)| kind == "blob") else { return Ok(None) };
         // One byte too many shows that the file is too large.
@@ -51,7 +51,7 @@ impl Definition {
     }
 }
 
-async fn start_of(git: &Git, arguments: &[&str], bytes: usize) -> Answer<Bytes> {
+async fn start_of(git: &Git, arguments: &[&str], bytes: usize) -> ApiResult<Bytes> {
     let output = git.call(arguments).limit(bytes).run().await?;
     Ok(if output.is_truncated { output.stdout } else { output.checked()? }.into())
 }
@@ -63,7 +63,7 @@ pub(crate) async fn changes_a_path(
     event: &Event,
     triggers: &Triggers,
     is_patch: bool,
-) -> Answer<bool> {
+) -> ApiResult<bool> {
     let is_filtered = triggers.filters_paths() && event.ref_name.branch().is_some();
     let Some(before) = event.before.filter(|_| is_filtered) else { return Ok(true) };
     let preview = match is_patch {

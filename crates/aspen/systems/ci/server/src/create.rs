@@ -4,7 +4,7 @@ use aspen_api::{RequestId, Revision};
 use aspen_ci::limits::MAX_RUN_NOTE_BYTES;
 use aspen_ci::{DEFAULT_NAME, JobState, Run, RunStatus, RunSummary, Trigger, cut};
 use aspen_forge::{Holder, Oid, RefName, Repo};
-use aspen_forge_server::{Answer, EVENTS, PIPELINE_FILE, REPOS};
+use aspen_forge_server::{ApiResult, EVENTS, PIPELINE_FILE, REPOS};
 use aspen_table::Txn;
 
 use crate::commit::Definition;
@@ -44,7 +44,7 @@ pub(crate) enum Once<'k> {
     Request(Option<RequestId>),
 }
 
-/// What has no room for another run, and its unfinished runs.
+/// The scope that has reached its limit of runs, and its unfinished runs.
 fn full_place(
     of_repo: usize,
     of_cluster: usize,
@@ -134,7 +134,7 @@ impl Pipelines {
         new: &NewRun,
         definition: &Definition,
         once: Once<'_>,
-    ) -> Answer<u64> {
+    ) -> ApiResult<u64> {
         let (repo, name) = (new.repo.id, &new.repo.name);
         let is_trusted = definition.pipeline.is_ok() && self.trusts(new).await?;
         let create = |txn: Txn| async move {
@@ -162,7 +162,7 @@ impl Pipelines {
     }
 
     /// Deletes finished runs that are no longer among the newest once a run is created.
-    async fn remove_oldest(&self, txn: &Txn, new: RunId, active: &[RunId]) -> Answer<()> {
+    async fn remove_oldest(&self, txn: &Txn, new: RunId, active: &[RunId]) -> ApiResult<()> {
         let Some(last) = new.number.checked_sub(MAX_KEPT_RUNS) else { return Ok(()) };
         let old = RunId { number: last + 1, ..new }.earlier().keys(&self.site.store, usize::MAX);
         for id in old.await?.iter().filter(|id| !active.contains(id)).take(REMOVED_AT_ONCE) {

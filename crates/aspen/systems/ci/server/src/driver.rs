@@ -8,7 +8,7 @@ use aspen_api::{ErrorCode, KeyValueStore};
 use aspen_blobs::Hold;
 use aspen_ci::limits::MAX_RUN_NOTE_BYTES;
 use aspen_ci::{JobSpec, JobState, Pipeline, RunStatus, Stop, cut};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use aspen_jobs::requests::RemoveJob;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -48,7 +48,7 @@ impl Pipelines {
     }
 
     /// `None` if the run has ended.
-    async fn driver(self: &Arc<Self>, id: RunId) -> Answer<Option<Driver>> {
+    async fn driver(self: &Arc<Self>, id: RunId) -> ApiResult<Option<Driver>> {
         let Some(file) = ACTIVE.get(&self.site.store, &id).await? else { return Ok(None) };
         let Some(RunRows { run, .. }) = self.load(id).await? else {
             return self.site.store.delete(ACTIVE.key(&id)?).await.map(|_| None);
@@ -70,7 +70,7 @@ impl Pipelines {
 
 impl Driver {
     /// Returns whether the run has ended.
-    async fn step(&self, id: RunId) -> Answer<bool> {
+    async fn step(&self, id: RunId) -> ApiResult<bool> {
         let known = self.node.load(id).await?.filter(|rows| !rows.run.summary.status.is_final());
         let Some(known) = known else { return Ok(true) };
         let (mut rows, now_ms) = (known.clone(), || self.node.site.member.wall().0);
@@ -121,7 +121,7 @@ impl Driver {
 
     /// The newest unfinished run of the same branch or tag before a run. If both ran at once, the older commit
     /// could be deployed last.
-    async fn earlier_run(&self, own: &RunRows) -> Answer<Option<RunRows>> {
+    async fn earlier_run(&self, own: &RunRows) -> ApiResult<Option<RunRows>> {
         let name = &own.run.summary.ref_name;
         if own.run.summary.patch.is_some() {
             return Ok(None);
@@ -139,7 +139,12 @@ impl Driver {
     }
 
     /// Notes which run comes first, or waits until one of both runs has changed.
-    async fn wait_for(&self, mut rows: RunRows, earlier: &RunRows, left: Duration) -> Answer<()> {
+    async fn wait_for(
+        &self,
+        mut rows: RunRows,
+        earlier: &RunRows,
+        left: Duration,
+    ) -> ApiResult<()> {
         let (id, target) = (earlier.run.summary.id(), earlier.run.summary.target());
         let note = format!(
             "waiting for the earlier run of {target}; stop it with: aspen-cli ci cancel {id}"
@@ -156,7 +161,7 @@ impl Driver {
     }
 
     /// Stores the files of the commit, or stops the run.
-    async fn prepare(&self, rows: &mut RunRows, hold: &mut Hold) -> Answer<()> {
+    async fn prepare(&self, rows: &mut RunRows, hold: &mut Hold) -> ApiResult<()> {
         match self.node.store_source(&rows.run.summary).await {
             Ok((source, held)) => {
                 rows.internals.source = Some(source);
@@ -174,7 +179,7 @@ impl Driver {
     }
 
     /// Waits until a job or the run has changed, or the run's time is over.
-    async fn wait(&self, rows: &RunRows, left: Duration) -> Answer<()> {
+    async fn wait(&self, rows: &RunRows, left: Duration) -> ApiResult<()> {
         let jobs = rows
             .run
             .jobs

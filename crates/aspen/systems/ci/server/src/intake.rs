@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_api::KeyValueStore;
 use aspen_ci::{RunStatus, RunSummary, Stop, Trigger};
 use aspen_forge::{Repo, RepoId};
-use aspen_forge_server::{Answer, Cause, EVENTS, Event, OpenRepo};
+use aspen_forge_server::{ApiResult, Cause, EVENTS, Event, OpenRepo};
 use aspen_table::Row;
 use tokio::time::timeout;
 
@@ -54,7 +54,7 @@ impl Pipelines {
     }
 
     /// Deletes an event, and creates its run if it has one.
-    async fn handle(&self, key: &EventId, event: &Event, is_last_attempt: bool) -> Answer<()> {
+    async fn handle(&self, key: &EventId, event: &Event, is_last_attempt: bool) -> ApiResult<()> {
         let repo = if_found(self.forge.repo(&event.repo).await)?;
         if let Some(new) =
             repo.filter(|repo| repo.id == event.repo_id).map(|repo| new_run(repo, event))
@@ -78,7 +78,7 @@ impl Pipelines {
     }
 
     /// An approval counts only if it allows what the commit's newest run could not do.
-    async fn is_news(&self, new: &NewRun, is_last_attempt: bool) -> Answer<bool> {
+    async fn is_news(&self, new: &NewRun, is_last_attempt: bool) -> ApiResult<bool> {
         let (Trigger::Approval, Some(patch)) = (new.trigger, new.patch) else { return Ok(true) };
         if !new.may_run_commands || is_last_attempt {
             return Ok(false);
@@ -93,7 +93,11 @@ impl Pipelines {
     }
 
     /// The pipeline of an event's commit, if the event triggers it. Every event triggers an invalid pipeline.
-    async fn wanted_pipeline(&self, event: &Event, is_patch: bool) -> Answer<Option<Definition>> {
+    async fn wanted_pipeline(
+        &self,
+        event: &Event,
+        is_patch: bool,
+    ) -> ApiResult<Option<Definition>> {
         let read = async {
             let OpenRepo { repo, git } = self.forge.open(&event.repo).await?;
             if repo.id != event.repo_id {
@@ -125,7 +129,7 @@ impl Pipelines {
     }
 
     /// Stops the unfinished runs of a patch.
-    async fn supersede(&self, key: &EventId, event: &Event, patch: u64) -> Answer<()> {
+    async fn supersede(&self, key: &EventId, event: &Event, patch: u64) -> ApiResult<()> {
         let note = match event.cause {
             Cause::Approval => {
                 format!("{} approved the patch, which starts a new run", event.actor)

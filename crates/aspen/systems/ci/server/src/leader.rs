@@ -9,7 +9,7 @@ use std::time::Duration;
 use aspen_api::KeyValueStore;
 use aspen_ci::{RunStatus, Stop};
 use aspen_forge::RepoId;
-use aspen_forge_server::{Answer, EVENTS, REMOVED};
+use aspen_forge_server::{ApiResult, EVENTS, REMOVED};
 use aspen_table::{Row, Watch};
 use futures_util::FutureExt;
 use net_types::Backoff;
@@ -33,7 +33,7 @@ impl Attempts {
     }
 
     /// Returns the value of an answer at once, or else pauses.
-    pub(crate) async fn check<T>(&mut self, answer: Answer<T>) -> Option<T> {
+    pub(crate) async fn check<T>(&mut self, answer: ApiResult<T>) -> Option<T> {
         match answer {
             Ok(value) => {
                 *self = Self::new();
@@ -76,7 +76,7 @@ impl Pipelines {
     }
 
     /// Deletes the rows of all repositories that are gone.
-    async fn forget_removed(&self) -> Answer<()> {
+    async fn forget_removed(&self) -> ApiResult<()> {
         for Row { key: id, value, .. } in COUNTERS.scan().all(&self.site.store).await?.rows {
             if if_found(self.forge.repo(&value.name).await)?.is_none_or(|repo| repo.id != id) {
                 self.forget(id).await?;
@@ -85,7 +85,7 @@ impl Pipelines {
         Ok(())
     }
 
-    async fn forget(&self, repo: RepoId) -> Answer<()> {
+    async fn forget(&self, repo: RepoId) -> ApiResult<()> {
         let stop =
             Stop { status: RunStatus::Cancelled, note: "the repository was removed".to_owned() };
         let active = self.active(Some(repo)).await?;
@@ -111,7 +111,7 @@ impl Pipelines {
 async fn supervise<T, G, L, F>(mut watch: Watch<T>, list: impl Fn() -> L, work: impl Fn(G) -> F)
 where
     G: Copy + Ord + Send + 'static,
-    L: Future<Output = Answer<Vec<G>>>,
+    L: Future<Output = ApiResult<Vec<G>>>,
     F: Future<Output = ()> + Send + 'static,
 {
     let (mut tasks, mut busy, mut attempts) = (JoinSet::new(), BTreeSet::new(), Attempts::new());

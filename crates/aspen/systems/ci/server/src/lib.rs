@@ -29,7 +29,7 @@ mod trust;
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_forge_server::{Answer, Forge};
+use aspen_forge_server::{ApiResult, Forge};
 use aspen_part::{Part, Site};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -69,7 +69,7 @@ fn unavailable(text: impl Into<String>) -> ApiError {
 }
 
 /// Makes `NOT_FOUND` an answer.
-fn if_found<T>(answer: Answer<T>) -> Answer<Option<T>> {
+fn if_found<T>(answer: ApiResult<T>) -> ApiResult<Option<T>> {
     match answer {
         Err(error) if error.code == ErrorCode::NotFound => Ok(None),
         answer => answer.map(Some),

@@ -11,7 +11,7 @@ use aspen_ci::requests::{
 };
 use aspen_ci::{JobState, Run, RunSummary};
 use aspen_forge::RepoName;
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use aspen_jobs::JobId;
 use aspen_jobs::requests::ReadJobLog;
 use bytes::Bytes;
@@ -28,7 +28,7 @@ fn deadline(wait_ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(wait_ms.min(MAX_RUN_WAIT_MS))
 }
 
-fn index_of(run: &Run, job: &str) -> Answer<usize> {
+fn index_of(run: &Run, job: &str) -> ApiResult<usize> {
     run.jobs.iter().position(|known| known.name == job).ok_or_else(|| {
         let id = run.summary.id();
         not_found(format!(
@@ -49,7 +49,7 @@ fn no_log(from: u64, state: JobState, is_expired: bool) -> RunLog {
 }
 
 impl Pipelines {
-    pub(crate) async fn find(&self, repo: &RepoName, number: u64) -> Answer<RunRows> {
+    pub(crate) async fn find(&self, repo: &RepoName, number: u64) -> ApiResult<RunRows> {
         let rows = self.load(RunId { repo: self.forge.repo(repo).await?.id, number }).await?;
         rows.ok_or_else(|| {
             not_found(format!(
@@ -64,7 +64,7 @@ impl Pipelines {
         before: RunId,
         limit: usize,
         is_wanted: impl Fn(&RunSummary) -> bool,
-    ) -> Answer<Vec<RunSummary>> {
+    ) -> ApiResult<Vec<RunSummary>> {
         let (mut scan, mut runs) = (before.earlier().descending().limit(PAGE), Vec::new());
         while runs.len() < limit
             && let Some(page) = scan.next_page(&self.site.store).await?
@@ -76,7 +76,7 @@ impl Pipelines {
         Ok(runs)
     }
 
-    pub(crate) async fn list(&self, list: &ListRuns) -> Answer<RunList> {
+    pub(crate) async fn list(&self, list: &ListRuns) -> ApiResult<RunList> {
         let before = RunId {
             repo: self.forge.repo(&list.repo).await?.id,
             number: list.before.unwrap_or(u64::MAX),
@@ -93,14 +93,14 @@ impl Pipelines {
     }
 
     /// Returns whether a run has changed before a time.
-    async fn changes_before(&self, rows: &RunRows, until: Instant) -> Answer<bool> {
+    async fn changes_before(&self, rows: &RunRows, until: Instant) -> ApiResult<bool> {
         if Instant::now() >= until {
             return Ok(false);
         }
         Ok(timeout_at(until, self.until_changed(rows)).await.ok().transpose()?.is_some())
     }
 
-    pub(crate) async fn get(&self, get: &GetRun) -> Answer<Run> {
+    pub(crate) async fn get(&self, get: &GetRun) -> ApiResult<Run> {
         let until = deadline(get.wait_ms);
         loop {
             let rows = self.find(&get.repo, get.number).await?;
@@ -112,7 +112,7 @@ impl Pipelines {
         }
     }
 
-    pub(crate) async fn log(&self, read: &ReadRunLog) -> Answer<RunLog> {
+    pub(crate) async fn log(&self, read: &ReadRunLog) -> ApiResult<RunLog> {
         let (until, mut is_job_gone) = (deadline(read.wait_ms), false);
         loop {
             let rows = self.find(&read.repo, read.number).await?;
@@ -152,7 +152,7 @@ impl Pipelines {
         }
     }
 
-    async fn live_log(&self, id: &JobId, from: u64, until: Instant) -> Answer<RunLog> {
+    async fn live_log(&self, id: &JobId, from: u64, until: Instant) -> ApiResult<RunLog> {
         let wait_ms = until.saturating_duration_since(Instant::now()).as_millis() as u64;
         let log = self.site.others.ask(&ReadJobLog { id: id.clone(), from, wait_ms }).await?;
         let state = state_of(&log.job);
@@ -161,7 +161,7 @@ impl Pipelines {
         Ok(RunLog { from: log.from, bytes: log.bytes, state, is_complete, is_expired: false })
     }
 
-    pub(crate) async fn artifact(&self, read: &ReadArtifact) -> Answer<ArtifactPart> {
+    pub(crate) async fn artifact(&self, read: &ReadArtifact) -> ApiResult<ArtifactPart> {
         let run = self.find(&read.repo, read.number).await?.run;
         let none = || {
             not_found(format!(

@@ -5,9 +5,9 @@ use aspen_api::{Key, Revision, choice, record};
 use aspen_ci::limits::{MAX_PIPELINE_ERRORS, MAX_PIPELINE_JOBS};
 use aspen_ci::{Archive, FileError, Run, RunJob, RunSummary, SavedCache, Stop};
 use aspen_forge::{News, Notice, RepoId, RepoName};
-use aspen_forge_server::{Answer, EVENTS};
+use aspen_forge_server::{ApiResult, EVENTS};
 use aspen_jobs::JobId;
-use aspen_table::{AnyTable, Digest, Hex, RowKey, Scan, StartsWith, Table, Txn, Watch};
+use aspen_table::{AnyTable, Column, Digest, Hex, RowKey, Scan, StartsWith, Table, Txn, Watch};
 use bytes::Bytes;
 
 use crate::Pipelines;
@@ -18,19 +18,41 @@ pub(crate) const BLOB_NAME: &str = "ci";
 /// Each new run reads and writes the row of its repository.
 pub(crate) const COUNTERS: Table<RepoId, Counter> = Table::new("run_counters", "_ci:repo/{}");
 /// What lists show. Each change of a run compares and writes this row.
-pub(crate) const SUMMARIES: Table<RunId, RunSummary> = Table::new("runs", "_ci:run/{}/{}");
+pub(crate) const SUMMARIES: Table<RunId, RunSummary> =
+    Table::<RunId, RunSummary>::new("runs", "_ci:run/{}/{}").columns(&[
+        Column::text("repo_id", |id, _| id.repo.to_string()),
+        Column::text("repo", |_, run| run.repo.to_string()),
+        Column::number("number", |_, run| run.number),
+        Column::text("status", |_, run| run.status.name().into()),
+        Column::text("trigger", |_, run| run.trigger.name().into()),
+        Column::text("actor", |_, run| run.actor.to_string()),
+        Column::text("ref", |_, run| run.ref_name.to_string()),
+        Column::text("commit", |_, run| run.commit.to_string()),
+        Column::text("title", |_, run| run.title.clone()),
+        Column::date("created_ms", |_, run| Some(run.created_ms)),
+        Column::date("started_ms", |_, run| run.started_ms),
+        Column::date("finished_ms", |_, run| run.finished_ms),
+    ]);
 pub(crate) const DETAILS: Table<RunId, Details> =
     Table::new("run_details", "_ci:jobs/{}/{}").blobs(BLOB_NAME, blobs_of_run);
 /// The pipeline files of unfinished runs.
 pub(crate) const ACTIVE: Table<RunId, Bytes> = Table::raw("active_runs", "_ci:active/{}/{}");
 /// By repository and `LEVEL/KEY/REF`.
 pub(crate) const CACHES: Table<(RepoId, String), SavedCache> =
-    Table::new("run_caches", "_ci:cache/{}/{}")
-        .blobs(BLOB_NAME, |cache: &SavedCache| vec![cache.archive.blob.0]);
+    Table::<(RepoId, String), SavedCache>::new("run_caches", "_ci:cache/{}/{}")
+        .blobs(BLOB_NAME, |cache| vec![cache.archive.blob.0])
+        .columns(&[
+            Column::text("repo_id", |(id, _), _| id.to_string()),
+            Column::text("key", |_, cache| cache.key.clone()),
+            Column::text("ref", |_, cache| cache.ref_name.to_string()),
+            Column::text("level", |_, cache| cache.level.name().into()),
+            Column::number("bytes", |_, cache| cache.archive.bytes),
+            Column::date("saved_ms", |_, cache| Some(cache.saved_ms)),
+        ]);
 pub(crate) const TABLES: &[&dyn AnyTable] = &[&COUNTERS, &SUMMARIES, &DETAILS, &ACTIVE, &CACHES];
 
 choice! {
-    /// Where the log of a job is.
+    /// The location of a job's log.
     pub enum Log {
         /// The job service has it, or had it.
         InJob {} = 0,
@@ -143,7 +165,7 @@ impl RunId {
 }
 
 impl RunRows {
-    async fn read(txn: &Txn, id: RunId) -> Answer<Option<Self>> {
+    async fn read(txn: &Txn, id: RunId) -> ApiResult<Option<Self>> {
         txn.load(vec![SUMMARIES.key(&id)?, DETAILS.key(&id)?]).await?;
         let found = txn.get(&SUMMARIES, &id).await?.zip(txn.get(&DETAILS, &id).await?);
         let found = found.zip(txn.written(&SUMMARIES, &id).zip(txn.revision()));
@@ -178,12 +200,12 @@ impl RunRows {
 }
 
 impl Pipelines {
-    pub(crate) async fn load(&self, id: RunId) -> Answer<Option<RunRows>> {
+    pub(crate) async fn load(&self, id: RunId) -> ApiResult<Option<RunRows>> {
         RunRows::read(&self.site.transactor().begin(), id).await
     }
 
     /// Writes a changed run, unless it has changed since it was read.
-    pub(crate) async fn save(&self, rows: &RunRows) -> Answer<bool> {
+    pub(crate) async fn save(&self, rows: &RunRows) -> ApiResult<bool> {
         let txn = self.site.transactor().begin();
         txn.expect(&SUMMARIES, &rows.id, rows.written);
         rows.write(&txn);
@@ -191,7 +213,12 @@ impl Pipelines {
     }
 
     /// Tells a run to stop, unless it has ended or stops already. With `event`, only while that event exists.
-    pub(crate) async fn stop(&self, id: RunId, stop: &Stop, event: Option<&EventId>) -> Answer<()> {
+    pub(crate) async fn stop(
+        &self,
+        id: RunId,
+        stop: &Stop,
+        event: Option<&EventId>,
+    ) -> ApiResult<()> {
         let change = |txn: Txn| async move {
             if let Some(event) = event
                 && txn.get(&EVENTS, event).await?.is_none()
@@ -209,13 +236,13 @@ impl Pipelines {
     }
 
     /// The unfinished runs of a repository, or of all.
-    pub(crate) async fn active(&self, repo: Option<RepoId>) -> Answer<Vec<RunId>> {
+    pub(crate) async fn active(&self, repo: Option<RepoId>) -> ApiResult<Vec<RunId>> {
         let scan = repo.map_or_else(|| ACTIVE.scan(), |repo| ACTIVE.scan().under(&repo));
         scan.keys(&self.site.store, usize::MAX).await
     }
 
     /// Waits until a run has changed since it was read. It may return early.
-    pub(crate) async fn until_changed(&self, rows: &RunRows) -> Answer<()> {
+    pub(crate) async fn until_changed(&self, rows: &RunRows) -> ApiResult<()> {
         let (store, key) = (self.site.store.clone(), SUMMARIES.key(&rows.id)?);
         Watch::new(store, (&key).into(), |_, _| Some(())).after(rows.read).changed().await;
         Ok(())

@@ -10,7 +10,7 @@ use aspen_ci::requests::{
 };
 use aspen_ci::{Run, RunStatus, Stop, Trigger};
 use aspen_forge::{Holder, Oid, Patch, RefName, RepoName, ReviewKind, Role, State, Summary};
-use aspen_forge_server::{Answer, Git, OpenRepo, PIPELINE_FILE, Person};
+use aspen_forge_server::{ApiResult, Git, OpenRepo, PIPELINE_FILE, Person};
 
 use crate::commit::Definition;
 use crate::create::{NewRun, Once};
@@ -24,14 +24,14 @@ fn name_of(person: &Person) -> Holder {
 }
 
 /// The full name and the commit of a branch, or else of a tag.
-pub(crate) async fn resolve(git: &Git, repo: &RepoName, name: &str) -> Answer<(RefName, Oid)> {
+pub(crate) async fn resolve(git: &Git, repo: &RepoName, name: &str) -> ApiResult<(RefName, Oid)> {
     let names = [
         format!("refs/heads/{name}"),
         format!("refs/tags/{name}"),
         format!("refs/{name}"),
         name.to_owned(),
     ];
-    // A patch has runs of its own, which are not those of a branch.
+    // A patch has its own runs, separate from the runs of a branch.
     let names = names
         .iter()
         .filter(|name| name.starts_with("refs/heads/") || name.starts_with("refs/tags/"));
@@ -49,12 +49,12 @@ pub(crate) async fn resolve(git: &Git, repo: &RepoName, name: &str) -> Answer<(R
 
 impl Pipelines {
     /// A caller who starts a run. `DISK_FULL` if there is no room for it.
-    async fn starter(&self, caller: &Caller) -> Answer<Person> {
-        self.site.member.ensure_room()?;
+    async fn starter(&self, caller: &Caller) -> ApiResult<Person> {
+        self.site.member.check_disk_space()?;
         self.forge.caller(caller).await
     }
 
-    async fn open_patch(&self, repo: &RepoName, number: u64) -> Answer<Patch> {
+    async fn open_patch(&self, repo: &RepoName, number: u64) -> ApiResult<Patch> {
         let review =
             self.forge.review(&self.forge.repo(repo).await?, ReviewKind::Patch, number).await?;
         let Summary { state, patch, .. } = review.summary;
@@ -63,7 +63,7 @@ impl Pipelines {
         patch.filter(|_| state == State::Open).ok_or_else(ended)
     }
 
-    async fn start(self: Arc<Self>, caller: Caller, start: StartRun) -> Answer<Run> {
+    async fn start(self: Arc<Self>, caller: Caller, start: StartRun) -> ApiResult<Run> {
         let actor = name_of(&self.starter(&caller).await?);
         let of_patch = match (start.patch, &start.ref_name) {
             (Some(number), None) => Some(self.open_patch(&start.repo, number).await?),
@@ -94,7 +94,7 @@ impl Pipelines {
         self.create_for(&caller, &git, &new).await
     }
 
-    async fn repeat(self: Arc<Self>, caller: Caller, repeat: RepeatRun) -> Answer<Run> {
+    async fn repeat(self: Arc<Self>, caller: Caller, repeat: RepeatRun) -> ApiResult<Run> {
         let person = self.starter(&caller).await?;
         let OpenRepo { repo, git } = self.forge.open(&repeat.repo).await?;
         let old = self.find(&repeat.repo, repeat.number).await?.run.summary;
@@ -118,7 +118,7 @@ impl Pipelines {
         self.create_for(&caller, &git, &new).await
     }
 
-    async fn create_for(&self, caller: &Caller, git: &Git, new: &NewRun) -> Answer<Run> {
+    async fn create_for(&self, caller: &Caller, git: &Git, new: &NewRun) -> ApiResult<Run> {
         let missing =
             || not_found(format!("the commit {:.8} has no file {PIPELINE_FILE}", new.commit));
         let definition = Definition::read(git, new.commit).await?.ok_or_else(missing)?;
@@ -126,7 +126,7 @@ impl Pipelines {
         Ok(self.find(&new.repo.name, number).await?.run)
     }
 
-    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelRun) -> Answer<Run> {
+    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelRun) -> ApiResult<Run> {
         let person = self.forge.caller(&caller).await?;
         let rows = self.find(&cancel.repo, cancel.number).await?;
         let summary = &rows.run.summary;

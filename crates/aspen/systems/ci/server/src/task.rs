@@ -6,7 +6,7 @@ use aspen_api::{ErrorCode, Revision, SHELL_JOBS};
 use aspen_blobs::Hold;
 use aspen_ci::limits::{MAX_RUN_NOTE_BYTES, MAX_RUN_WAIT_MS};
 use aspen_ci::{Archive, Glob, JobSpec, JobState, RunJob, RunSummary, cut};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, SubmitJobs, Until};
 use aspen_jobs::shell::{Network, Pack, Packed, ShellJob, Unpack};
 use aspen_jobs::{Job, JobId, JobOptions, JobStatus, JobType, NewJob, Policy, Start};
@@ -66,7 +66,7 @@ impl Driver {
         rows: &mut RunRows,
         index: usize,
         hold: &mut Hold,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let others = &self.node.site.others;
         let Some(id) = self.submitted(rows, index).await? else { return Ok(()) };
         let Some(mut found) = if_found(others.ask(&GetJob::now(id.clone())).await)? else {
@@ -110,7 +110,7 @@ impl Driver {
     }
 
     /// The job in the job service; `None` if it has ended because it cannot have one.
-    async fn submitted(&self, rows: &mut RunRows, index: usize) -> Answer<Option<JobId>> {
+    async fn submitted(&self, rows: &mut RunRows, index: usize) -> ApiResult<Option<JobId>> {
         if let Some(id) = &rows.internals.tasks[index].id {
             return Ok(Some(id.clone()));
         }
@@ -141,7 +141,7 @@ impl Driver {
         Ok(None)
     }
 
-    async fn new_job(&self, rows: &RunRows, index: usize) -> Answer<NewJob> {
+    async fn new_job(&self, rows: &RunRows, index: usize) -> ApiResult<NewJob> {
         let (spec, run) = (&self.pipeline.jobs[index], &rows.run.summary);
         let pool = spec.pool.as_ref().and_then(|pool| format!("{SHELL_JOBS}:{pool}").parse().ok());
         let policy = Policy {
@@ -172,7 +172,7 @@ impl Driver {
         })
     }
 
-    async fn shell_job(&self, rows: &RunRows, spec: &JobSpec) -> Answer<ShellJob> {
+    async fn shell_job(&self, rows: &RunRows, spec: &JobSpec) -> ApiResult<ShellJob> {
         let run = &rows.run.summary;
         let cache = match &spec.cache {
             Some(cache) => self.node.cache_for(rows, &spec.name, cache).await?,
@@ -215,7 +215,7 @@ impl Driver {
         index: usize,
         job: &JobDetails,
         hold: &mut Hold,
-    ) -> Answer<Option<Archive>> {
+    ) -> ApiResult<Option<Archive>> {
         let spec = &self.pipeline.jobs[index];
         let packed: Packed = serde_json::from_slice(&job.result).unwrap_or_default();
         if let Some(cache) = &spec.cache
@@ -235,7 +235,7 @@ impl Driver {
     }
 
     /// Copies the log of a finished job into a blob.
-    async fn copy_log(&self, run: &RunSummary, job: &Job, hold: &mut Hold) -> Answer<Log> {
+    async fn copy_log(&self, run: &RunSummary, job: &Job, hold: &mut Hold) -> ApiResult<Log> {
         let (mut all, mut next) = (Vec::new(), 0);
         while next < job.log_bytes {
             let read = ReadJobLog { id: job.id.clone(), from: next, wait_ms: 0 };
@@ -255,7 +255,7 @@ impl Driver {
     }
 
     /// Waits until the job service has news about a job, other than more output.
-    pub(crate) async fn until_job_differs(&self, id: &JobId, known: &RunJob) -> Answer<()> {
+    pub(crate) async fn until_job_differs(&self, id: &JobId, known: &RunJob) -> ApiResult<()> {
         let mut revision = Revision(0);
         loop {
             let until = Until::Changed { revision };

@@ -4,7 +4,7 @@
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::SecretsFor;
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 
 use crate::create::NewRun;
 use crate::service::resolve;
@@ -19,7 +19,7 @@ impl NewRun {
 
 impl Pipelines {
     /// Refuses an old commit of a protected ref. It would deploy last, and get secrets that are newer than it.
-    pub(crate) async fn ensure_tip(&self, new: &NewRun) -> Answer<()> {
+    pub(crate) async fn ensure_tip(&self, new: &NewRun) -> ApiResult<()> {
         if !new.needs_tip || !new.is_protected() {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Pipelines {
         Err(ApiError::new(ErrorCode::Forbidden, text))
     }
 
-    pub(crate) async fn trusts(&self, new: &NewRun) -> Answer<bool> {
+    pub(crate) async fn trusts(&self, new: &NewRun) -> ApiResult<bool> {
         match (new.repo.settings.secrets, new.patch, new.ref_name.branch()) {
             _ if !new.may_run_commands => Ok(false),
             (SecretsFor::All, ..) => Ok(true),

@@ -31,7 +31,7 @@ record! {
         pub name: String [MAX_HOLDER_BYTES],
     }
 
-    /// What is stored of a barrier: the newest round, until all have left.
+    /// A barrier's stored state: the newest round, until all have left.
     pub struct Round {
         /// The round's number; 0 until it is stored.
         pub generation: u64,
@@ -196,7 +196,7 @@ impl Barrier {
 impl Machine for Barrier {
     const TABLE: Objects = BARRIERS;
     type Operation = BarrierOperation;
-    type Answer = BarrierResult;
+    type Reply = BarrierResult;
 
     fn decode(state: Bytes, record: &Item) -> Result<Self, DecodeError> {
         let mut barrier = Self { round: Some(Round::from_bytes(state)?), ..Self::default() };
@@ -213,7 +213,7 @@ impl Machine for Barrier {
     }
 
     fn apply(&mut self, operation: &BarrierOperation, moment: Moment) -> Option<BarrierResult> {
-        // The first operation that waits begins a pass: those that gave up since the last one do not count.
+        // The first operation that waits begins a pass: callers that gave up since the last one do not count.
         if !moment.is_behind {
             self.entering.clear();
             self.leaving.clear();

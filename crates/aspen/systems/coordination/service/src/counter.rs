@@ -166,7 +166,7 @@ impl SignedCounted {
 
 /// The numbers that a counter holds.
 pub(crate) trait Width: Send + Sync + 'static {
-    /// Where the state of counters of this width is.
+    /// The table for counters of this width.
     const TABLE: Objects;
     /// Their range.
     const RANGE: NumberRange;

@@ -1,6 +1,6 @@
 //! Elections: a lock whose holder leads, and tells others how to reach it.
 //!
-//! The fencing token of a leader is larger than those of all leaders before it. A transaction with [`fence`]
+//! A leader's fencing token is larger than the tokens of all earlier leaders. A transaction with [`fence`]
 //! changes nothing once another candidate may lead.
 
 use std::sync::Arc;
@@ -84,7 +84,7 @@ request! {
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |election| Needs::right(Action::Read, Over::Name(&election.name));
 
-    /// Waits until there is another leader than the one that the caller knows.
+    /// Waits until the leader differs from the leader that the caller knows.
     pub struct ElectionObserve {
         /// The election's name.
         pub name: Key,

@@ -19,12 +19,12 @@ use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, RequestId};
 use net_types::lock;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::answers::Answers;
 use crate::leader_mark::LeaderMark;
 use crate::limits::{MAX_ACTIVE_OBJECTS, MAX_WAITING_OPERATIONS};
 use crate::machine::Machine;
 use crate::object::{Object, damaged};
 use crate::record::read;
+use crate::reply_cache::ReplyCache;
 use crate::rows::object_key;
 
 /// Time after which an object that is not used has no task any more.
@@ -40,7 +40,7 @@ pub(crate) struct Asked<M: Machine> {
     pub(crate) is_checked: bool,
     /// The log time until which it waits.
     pub(crate) until_ms: LogTime,
-    pub(crate) reply: oneshot::Sender<Result<M::Answer, ApiError>>,
+    pub(crate) reply: oneshot::Sender<Result<M::Reply, ApiError>>,
 }
 
 /// Carries out the operations of one primitive.
@@ -48,7 +48,7 @@ pub(crate) struct Executor<S, M: Machine> {
     pub(crate) store: S,
     pub(crate) member: Arc<dyn Member>,
     pub(crate) mark: Arc<LeaderMark>,
-    pub(crate) answers: Mutex<Answers<M::Answer>>,
+    pub(crate) answers: Mutex<ReplyCache<M::Reply>>,
     objects: Mutex<HashMap<Key, mpsc::Sender<Asked<M>>>>,
 }
 
@@ -69,7 +69,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         id: Option<RequestId>,
         operation: M::Operation,
         wait_ms: u64,
-    ) -> Result<M::Answer, ApiError> {
+    ) -> Result<M::Reply, ApiError> {
         let key = object_key(&M::TABLE, name)?;
         let until_ms = self.member.log_time().plus_ms(wait_ms);
         let (reply, answer) = oneshot::channel();

@@ -7,7 +7,6 @@
 //! Invariants: an operation that succeeds at once costs one round of consensus; it is applied once, however
 //! often its request is repeated.
 
-mod answers;
 pub mod barrier;
 pub mod counter;
 pub mod election;
@@ -21,6 +20,7 @@ mod object;
 pub mod queue;
 mod record;
 pub mod registry;
+mod reply_cache;
 mod rows;
 pub mod rwlock;
 pub mod semaphore;

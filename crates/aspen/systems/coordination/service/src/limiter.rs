@@ -42,7 +42,7 @@ record! {
         pub retry_after_ms: u64,
     }
 
-    /// What is stored of a bucket that is not full.
+    /// The stored state of a bucket that is not full.
     pub struct Bucket {
         /// Its rate.
         pub rate: Rate,
@@ -168,7 +168,7 @@ impl Limiter {
 impl Machine for Limiter {
     const TABLE: Objects = RATE_LIMITERS;
     type Operation = LimiterOperation;
-    type Answer = RateResult;
+    type Reply = RateResult;
 
     fn decode(state: Bytes, _: &Item) -> Result<Self, DecodeError> {
         Ok(Self { bucket: Some(Bucket::from_bytes(state)?), next_ms: None })

@@ -122,7 +122,7 @@ pub(crate) fn fence(table: &Objects, name: &Key, token: u64) -> Result<Compare, 
     Ok(Compare { key: object_key(table, name)?, relation: Relation::Equal, target })
 }
 
-/// What is held: locks and elections have names of their own.
+/// The kind of lock: locks and elections have separate names.
 pub(crate) trait Kinds: Send + Sync + 'static {
     /// Where they are stored.
     const TABLE: Objects;
@@ -194,7 +194,7 @@ impl<K> Lock<K> {
 impl<K: Kinds> Machine for Lock<K> {
     const TABLE: Objects = K::TABLE;
     type Operation = LockOperation;
-    type Answer = LockResult;
+    type Reply = LockResult;
 
     fn decode(state: Bytes, record: &Item) -> Result<Self, DecodeError> {
         let mut held = Held::from_bytes(state)?;

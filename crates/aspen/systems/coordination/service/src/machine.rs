@@ -49,13 +49,13 @@ impl RowChange {
 pub(crate) trait Machine: Default + Send + Sync + 'static {
     /// Where such objects are stored.
     const TABLE: Objects;
-    /// Whether objects have rows beside their record. Those whose name begins with a byte below 0x80 are loaded
+    /// Whether objects have rows beside their record. Rows whose name begins with a byte below 0x80 are loaded
     /// with the object; the others, such as payloads, are read when they are needed.
     const HAS_ROWS: bool = false;
     /// What can be asked.
     type Operation: Send + Sync + 'static;
-    /// What is answered: a few kilobytes at most.
-    type Answer: Wire + Clone + Send + 'static;
+    /// The reply to an operation: a few kilobytes at most.
+    type Reply: Wire + Clone + Send + 'static;
 
     /// Reads the state in an object's record.
     fn decode(state: Bytes, record: &Item) -> Result<Self, DecodeError>;
@@ -81,15 +81,15 @@ pub(crate) trait Machine: Default + Send + Sync + 'static {
     }
 
     /// Carries out an operation. `None` means that it has to wait, and that nothing has changed.
-    fn apply(&mut self, operation: &Self::Operation, moment: Moment) -> Option<Self::Answer>;
+    fn apply(&mut self, operation: &Self::Operation, moment: Moment) -> Option<Self::Reply>;
 
-    /// Whether later operations have to wait behind one that waits. Those that only look need not.
+    /// Whether later operations have to wait behind a waiting operation. Read-only operations need not.
     fn is_in_line(_operation: &Self::Operation) -> bool {
         true
     }
 
     /// The answer to an operation that does not wait any longer.
-    fn refuse(&self, operation: &Self::Operation, now_ms: LogTime) -> Self::Answer;
+    fn refuse(&self, operation: &Self::Operation, now_ms: LogTime) -> Self::Reply;
 
     /// The rows that changed since the last call.
     fn take_changes(&mut self) -> Vec<RowChange> {
@@ -100,7 +100,7 @@ pub(crate) trait Machine: Default + Send + Sync + 'static {
     fn committed(&mut self, _revision: Revision) {}
 
     /// Puts the revision that carried out an operation into its answer.
-    fn sign(_answer: &mut Self::Answer, _revision: Revision) {}
+    fn sign(_answer: &mut Self::Reply, _revision: Revision) {}
 
     /// The next log time after `now_ms` at which a waiting operation may succeed although no other one comes.
     fn next_change_ms(&self, _now_ms: LogTime) -> Option<LogTime> {

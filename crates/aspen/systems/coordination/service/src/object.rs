@@ -22,7 +22,7 @@ use crate::limits::{
     MAX_GROUPED_BYTES, MAX_GROUPED_FREED_BYTES, MAX_GROUPED_OPERATIONS, MAX_GROUPED_ROWS,
 };
 use crate::machine::{Machine, Moment, RowChange};
-use crate::record::{Answered, Record, asked};
+use crate::record::{Record, StoredReply, asked};
 use crate::rows::row_key;
 
 /// Attempts at the same operations. Only a change of leader makes one fail.
@@ -68,8 +68,8 @@ enum Source {
 
 /// What operations came to before it is stored.
 struct Outcome<M: Machine> {
-    /// Answers by the place of the operation among those that wait.
-    answers: Vec<(usize, M::Answer, Source)>,
+    /// Replies, by the index of the operation in the wait list.
+    answers: Vec<(usize, M::Reply, Source)>,
     rows: Vec<RowChange>,
     /// Bytes of the keys and new values of the rows.
     new_bytes: usize,
@@ -189,7 +189,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             {
                 return Ok(false);
             }
-            // Certain for those that wait now, not for those that come later.
+            // Certain for the operations that wait now, but not for later operations.
             loaded.is_certain = false;
             self.loaded = Some(loaded);
             self.answer(outcome.answers, None);
@@ -232,7 +232,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         Ok(result.is_success().then_some(result.revision))
     }
 
-    /// Whether the record is still the one that was loaded. Answers need certainty. Operations that wait are
+    /// Whether the record is unchanged since it was loaded. Answers need certainty. Operations that wait are
     /// looked at again soon, so that what this node has applied is enough for them.
     async fn is_newest(
         &self,
@@ -271,7 +271,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
                     None => is_behind |= M::is_in_line(&asked_for.operation),
                 }
             }
-            // What was released may be what an earlier operation waits for.
+            // A release may unblock an earlier operation.
             if outcome.answers.len() == done_before {
                 break;
             }
@@ -300,7 +300,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         };
         let new = outcome.answers.iter().filter(|(_, _, source)| *source == Source::New);
         let answered = new.filter_map(|(at, answer, _)| {
-            Some(Answered::new(asked(self.waiting[*at].id?), answer))
+            Some(StoredReply::new(asked(self.waiting[*at].id?), answer))
         });
         let record = Record { state, answered: answered.collect() };
         let lifetime = match lives_ms {
@@ -329,7 +329,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     }
 
     /// Sends answers, and takes their operations off the list.
-    fn answer(&mut self, mut answers: Vec<(usize, M::Answer, Source)>, revision: Option<Revision>) {
+    fn answer(&mut self, mut answers: Vec<(usize, M::Reply, Source)>, revision: Option<Revision>) {
         answers.sort_unstable_by_key(|(at, ..)| *at);
         let mut answers = answers.into_iter().peekable();
         let waiting = std::mem::take(&mut self.waiting);

@@ -20,7 +20,7 @@ mod state;
 pub(crate) use handlers::{
     acknowledge, create, delete, dequeue, enqueue, extend, give_back, peek, purge, redrive, status,
 };
-pub(crate) use machine::{QueueAnswer, QueueOperation};
+pub(crate) use machine::{QueueOperation, QueueReply};
 pub(crate) use state::{ITEM, Queue};
 
 pub use item::{DeadReason, ItemInfo, ItemState};

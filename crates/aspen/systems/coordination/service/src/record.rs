@@ -1,7 +1,7 @@
 //! The record of an object: its state, and the answers that its last transaction gave.
 //!
 //! An object has one transaction under way at a time. If a leader ends before it has answered, the answers are
-//! in the record, and the next leader gives them to those who ask again.
+//! in the record, and the next leader gives them to callers that retry.
 
 use aspen_api::kv::Item;
 use aspen_api::limits::MAX_VALUE_BYTES;
@@ -14,7 +14,7 @@ use crate::machine::Machine;
 
 record! {
     /// The answer to one request.
-    pub struct Answered {
+    pub struct StoredReply {
         /// Who asked.
         pub client: Bytes [16],
         /// The number of the request.
@@ -23,12 +23,12 @@ record! {
         pub answer: Bytes [MAX_VALUE_BYTES],
     }
 
-    /// What is stored of an object.
+    /// An object's stored state.
     pub struct Record {
         /// The state; absent if it is that of an object without a record.
         pub state: Option<Bytes> [MAX_VALUE_BYTES],
         /// What the transaction that wrote this answered.
-        pub answered: Vec<Answered> [MAX_GROUPED_OPERATIONS],
+        pub answered: Vec<StoredReply> [MAX_GROUPED_OPERATIONS],
     }
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn asked(id: RequestId) -> Asked {
     (id.client, id.counter)
 }
 
-impl Answered {
+impl StoredReply {
     pub(crate) fn new((client, counter): Asked, answer: &impl Wire) -> Self {
         let client = Bytes::copy_from_slice(&client.0);
         Self { client, counter, answer: answer.to_bytes() }
@@ -48,10 +48,10 @@ impl Answered {
 }
 
 /// The answers that a transaction gave.
-pub(crate) type Answers<M> = Vec<(Asked, <M as Machine>::Answer)>;
+pub(crate) type Replies<M> = Vec<(Asked, <M as Machine>::Reply)>;
 
 /// Reads an object and the answers that its last transaction gave.
-pub(crate) fn read<M: Machine>(item: &Item) -> Result<(M, Answers<M>), DecodeError> {
+pub(crate) fn read<M: Machine>(item: &Item) -> Result<(M, Replies<M>), DecodeError> {
     let record = Record::from_bytes(item.value.clone())?;
     let machine = match record.state {
         Some(state) => M::decode(state, item)?,
@@ -60,7 +60,7 @@ pub(crate) fn read<M: Machine>(item: &Item) -> Result<(M, Answers<M>), DecodeErr
     let answers = record.answered.into_iter().map(|answered| {
         let client = <[u8; 16]>::try_from(&answered.client[..]);
         let client = ClientId(client.map_err(|_| DecodeError::BadValue("client"))?);
-        let mut answer = M::Answer::from_bytes(answered.answer)?;
+        let mut answer = M::Reply::from_bytes(answered.answer)?;
         M::sign(&mut answer, Revision(item.mod_revision.0));
         Ok(((client, answered.counter), answer))
     });

@@ -1,21 +1,30 @@
 //! The tables of coordination.
 
+use std::str::FromStr;
+
+use aspen_api::codec::Wire;
 use aspen_api::{ApiError, ErrorCode, Key};
-use aspen_table::{AnyTable, Only, Table};
+use aspen_table::requests::{Cell, ColumnType};
+use aspen_table::{AnyTable, Column, Only, Table};
 use bytes::Bytes;
 
+use crate::lock::Held;
+use crate::record::Record;
 use crate::registry::INSTANCES;
 
 /// The objects of one kind, by their names. The value of a counter or a sequence is a decimal number, which
-/// the store can add to. That of any other object is a [`Record`](crate::record::Record).
+/// the store can add to. That of any other object is a [`Record`].
 pub(crate) type Objects = Table<Key, Bytes>;
 
-pub(crate) const COUNTERS: Objects = Table::raw("counters", "__coord:counter:{}");
+pub(crate) const COUNTERS: Objects =
+    Table::raw("counters", "__coord:counter:{}").columns(NUMBER_COLUMNS);
 pub(crate) const SIGNED_COUNTERS: Objects =
-    Table::raw("signed_counters", "__coord:signed_counter:{}");
-pub(crate) const SEQUENCES: Objects = Table::raw("sequences", "__coord:sequence:{}");
-pub(crate) const LOCKS: Objects = Table::raw("locks", "__coord:lock:{}");
-pub(crate) const ELECTIONS: Objects = Table::raw("elections", "__coord:election:{}");
+    Table::raw("signed_counters", "__coord:signed_counter:{}").columns(SIGNED_COLUMNS);
+pub(crate) const SEQUENCES: Objects =
+    Table::raw("sequences", "__coord:sequence:{}").columns(NUMBER_COLUMNS);
+pub(crate) const LOCKS: Objects = Table::raw("locks", "__coord:lock:{}").columns(HOLDER_COLUMNS);
+pub(crate) const ELECTIONS: Objects =
+    Table::raw("elections", "__coord:election:{}").columns(HOLDER_COLUMNS);
 pub(crate) const RWLOCKS: Objects = Table::raw("rwlocks", "__coord:rwlock:{}");
 pub(crate) const SEMAPHORES: Objects = Table::raw("semaphores", "__coord:semaphore:{}");
 pub(crate) const RATE_LIMITERS: Objects = Table::raw("rate_limiters", "__coord:rate_limiter:{}");
@@ -39,6 +48,30 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &LEADER,
     &INSTANCES,
 ];
+
+const NAME: Column<Key, Bytes> = Column::text("name", |name, _| name.to_string());
+const NUMBER_COLUMNS: &[Column<Key, Bytes>] =
+    &[NAME, Column::new("value", ColumnType::Number, |_, value, _| Cell::number(parsed(value)))];
+/// Numbers in columns have no sign.
+const SIGNED_COLUMNS: &[Column<Key, Bytes>] =
+    &[NAME, Column::optional_text("value", |_, value| parsed(value))];
+const HOLDER_COLUMNS: &[Column<Key, Bytes>] = &[
+    NAME,
+    Column::optional_text("holder", |_, record| Some(held(record)?.holder)),
+    Column::optional_text("note", |_, record| Some(held(record)?.note)),
+    Column::new("deadline_ms", ColumnType::Date, |_, record, now| {
+        Cell::number(held(record).map(|held| now.date(held.deadline_ms).0))
+    }),
+];
+
+fn parsed<T: FromStr>(value: &[u8]) -> Option<T> {
+    str::from_utf8(value).ok()?.parse().ok()
+}
+
+/// The holder in the record of a lock or an election.
+fn held(record: &Bytes) -> Option<Held> {
+    Held::from_bytes(Record::from_bytes(record.clone()).ok()?.state?).ok()
+}
 
 /// The key of an object's record.
 pub(crate) fn object_key(table: &Objects, name: &Key) -> Result<Key, ApiError> {

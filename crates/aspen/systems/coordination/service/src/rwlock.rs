@@ -1,4 +1,4 @@
-//! Read-write locks: many holders that read, or one that writes.
+//! Read-write locks: many readers, or one writer.
 //!
 //! Requests are served in order of arrival, so a waiting writer holds back later readers. Each phase, of one
 //! writer or of the readers between two writers, has one fencing token, which is the create revision of the
@@ -220,7 +220,7 @@ impl RwLock {
 impl Machine for RwLock {
     const TABLE: Objects = RWLOCKS;
     type Operation = RwLockOperation;
-    type Answer = RwLockResult;
+    type Reply = RwLockResult;
 
     fn decode(state: Bytes, record: &Item) -> Result<Self, DecodeError> {
         let RwLockHolders { is_write, holders } = RwLockHolders::from_bytes(state)?;

@@ -25,7 +25,7 @@ record! {
     pub struct Permits {
         /// The name that the holder gave itself.
         pub holder: String [MAX_HOLDER_BYTES],
-        /// How many permits it has.
+        /// The number of its permits.
         pub count: u64,
         /// The log time, in Unix milliseconds, at which they end unless they are renewed.
         pub deadline_ms: LogTime,
@@ -153,7 +153,7 @@ impl Semaphore {
             self.holders(moment.now_ms).partition(|permits| permits.holder == holder);
         let taken: u64 = others.iter().map(|permits| permits.count).sum();
         match own.first() {
-            // A renewal takes nothing from those that wait.
+            // A renewal takes nothing from waiting callers.
             Some(own) if permits <= own.count => true,
             _ if moment.is_behind => false,
             None if others.len() >= MAX_SEMAPHORE_HOLDERS => false,
@@ -165,7 +165,7 @@ impl Semaphore {
 impl Machine for Semaphore {
     const TABLE: Objects = SEMAPHORES;
     type Operation = SemaphoreOperation;
-    type Answer = SemaphoreResult;
+    type Reply = SemaphoreResult;
 
     fn decode(state: Bytes, _: &Item) -> Result<Self, DecodeError> {
         let SemaphoreHolders { capacity, holders } = SemaphoreHolders::from_bytes(state)?;

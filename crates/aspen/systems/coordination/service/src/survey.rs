@@ -13,7 +13,7 @@ use bytes::Bytes;
 use crate::lock::{Held, Lock, Locks};
 use crate::machine::{Machine, Moment};
 use crate::object::damaged;
-use crate::queue::{ITEM, Queue, QueueAnswer, QueueOperation, QueueStatusResult};
+use crate::queue::{ITEM, Queue, QueueOperation, QueueReply, QueueStatusResult};
 use crate::record::read;
 use crate::registry::INSTANCES;
 
@@ -51,7 +51,7 @@ pub struct SurveyedQueue {
 pub struct SurveyedService {
     /// The service's name.
     pub name: Key,
-    /// How many instances it has.
+    /// The number of its instances.
     pub instances: Counted,
 }
 
@@ -76,7 +76,7 @@ pub struct Survey {
 ///
 /// # Errors
 ///
-/// Those of `scan`, and `INTERNAL_ERROR` if a record is damaged.
+/// The errors of `scan`, and `INTERNAL_ERROR` if a record is damaged.
 pub fn survey(
     mut scan: impl FnMut(&ScanKeys) -> Result<ScanResult, ApiError>,
     now_ms: LogTime,
@@ -98,7 +98,7 @@ pub fn survey(
             let has_more = load_items(scan, key, &mut queue)?;
             let moment = Moment { now_ms, is_behind: false };
             let answer = queue.apply(&QueueOperation::Status, moment);
-            if let Some(QueueAnswer::Status { status }) = answer {
+            if let Some(QueueReply::Status { status }) = answer {
                 first_queues.push(SurveyedQueue { name: name_in::<Queue>(key)?, status, has_more });
             }
         }

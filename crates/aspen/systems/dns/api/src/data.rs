@@ -180,7 +180,7 @@ fn caa(fields: &mut Fields) -> Result<Caa, InvalidData> {
 }
 
 fn soa(fields: &mut Fields) -> Result<Soa, InvalidData> {
-    // Zone files have it. The zone's own number is the one that changes.
+    // Zone files have it. Only the zone's own serial number changes.
     fields.drop("serial");
     let (mname, rname) = (fields.text("mname", HOST, host)?, fields.text("rname", HOST, host)?);
     let mut time = |name, default| fields.number_or(name, TIME, default);

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::limits::{MAX_DOMAIN_BYTES, MAX_DOMAIN_LABELS};
 
-/// Where all rows of DNS are.
+/// The prefix of all DNS rows.
 pub(crate) const PREFIX: &str = "dns:";
 
 /// A domain name in lower case without the last dot, such as `api.example.com`.

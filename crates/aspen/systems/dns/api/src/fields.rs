@@ -14,7 +14,7 @@ pub struct InvalidData {
     pub record_type: RecordType,
     /// The field, such as `addresses[1]`.
     pub field: String,
-    /// What is wrong with it.
+    /// The problem with the field.
     pub text: String,
 }
 

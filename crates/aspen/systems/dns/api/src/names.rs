@@ -29,18 +29,18 @@ struct Name {
 /// Which records of a name are wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Those of a type.
+    /// The records of one type.
     Type(RecordType),
-    /// Those of any one type.
+    /// The records of any one type.
     Any,
-    /// Those of a type that no name here has.
+    /// Records of a type that no name here has.
     Other,
 }
 
 /// What the records say about a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The records: first the aliases that were followed, then those that were asked for.
+    /// The records: first the aliases that were followed, then the requested records.
     pub records: Vec<Found>,
     /// How the lookup ended.
     pub end: End,
@@ -60,7 +60,7 @@ pub struct Found {
 /// How a lookup ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The last records are those that were asked for.
+    /// The last records are the requested records.
     Found,
     /// The data of a zone was asked for, and this is it.
     Zone(Authority),
@@ -96,7 +96,7 @@ impl Answer {
 }
 
 /// A name that this server answers for.
-struct Place<'n, 'd> {
+struct ServedName<'n, 'd> {
     /// Its records, if it has any.
     name: Option<&'n Name>,
     /// The time for which resolvers may keep records that have no time of their own.
@@ -175,7 +175,7 @@ impl Names {
     }
 
     /// Finds a name, or the wildcard that stands for it. `None` if it is not for this server to answer.
-    fn place<'n, 'd>(&'n self, name: &'d str) -> Option<Place<'n, 'd>> {
+    fn place<'n, 'd>(&'n self, name: &'d str) -> Option<ServedName<'n, 'd>> {
         let key = from_right(name);
         // A name above this one is as long as its key, with which this key begins.
         let above = || successors(Some(&key[..]), |key| Some(key.rsplit_once('.')?.0));
@@ -195,7 +195,7 @@ impl Names {
         let found = own(&key).map(|found| (key.len(), found)).or_else(wildcard);
         let len = zone.map(|(len, _)| len).or(found.map(|(len, _)| len))?;
         let ttl_seconds = zone.and_then(|(_, zone)| zone.default_ttl_seconds);
-        Some(Place {
+        Some(ServedName {
             name: found.map(|(_, found)| found),
             ttl_seconds: ttl_seconds.unwrap_or(DEFAULT_DNS_TTL.as_secs() as u32),
             zone: &name[name.len() - len..],

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_table::{AnyStore, Row, RowKey, Scan, Transactor, Txn};
 use bytes::Bytes;
 
@@ -21,10 +21,6 @@ use crate::{Domain, RecordData, RecordType, SERVICES_DOMAIN};
 
 /// A right over one of these names would read like a right over all zones.
 const RESERVED_NAMES: [&str; 2] = ["_zone", "_change"];
-
-pub(crate) fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
-}
 
 /// Refuses names that records and zones cannot have.
 pub(crate) fn ensure_own(name: &Domain) -> Result<(), ApiError> {

@@ -101,7 +101,7 @@ record! {
 }
 
 request! {
-    /// Sets the values of one record type of a name, in place of those that it had.
+    /// Replaces the values of one record type of a name.
     ///
     /// `INVALID_REQUEST` names the field that is wrong. `CONFLICT` if the name would have an alias and other
     /// records.
@@ -221,7 +221,7 @@ request! {
     pub struct DnsDeleteZone {
         /// Its name.
         pub name: Domain,
-        /// Whether to delete its records too. Those of zones below it stay.
+        /// Whether to delete its records too. Records of zones below it stay.
         pub should_delete_records: bool,
     }
     number: family::DNS, 8;

@@ -2,7 +2,8 @@
 
 use aspen_api::codec::Wire;
 use aspen_api::record;
-use aspen_table::{AnyTable, Table};
+use aspen_table::requests::{Cell, ColumnType};
+use aspen_table::{AnyTable, Column, Table};
 use bytes::Bytes;
 
 use crate::limits::{MAX_DNS_DATA_BYTES, MAX_ZONE_DESCRIPTION_BYTES};
@@ -10,8 +11,26 @@ use crate::{Domain, RecordData, RecordType};
 
 /// The values of each record type of a name.
 pub(crate) const RECORDS: Table<(Domain, RecordType), RecordSet> =
-    Table::with_codec("dns_records", "dns:_record:{}:{}", encode, decode);
-pub(crate) const ZONES: Table<Domain, StoredZone> = Table::new("dns_zones", "dns:_zone:{}");
+    Table::<(Domain, RecordType), RecordSet>::with_codec(
+        "dns_records",
+        "dns:_record:{}:{}",
+        encode,
+        decode,
+    )
+    .columns(&[
+        Column::text("name", |(name, _), _| name.to_string()),
+        Column::text("record_type", |(_, of), _| of.to_string()),
+        Column::new("ttl_seconds", ColumnType::Number, |_, set, _| {
+            Cell::number(set.ttl_seconds.map(u64::from))
+        }),
+        Column::text("data", |_, set| set.data.to_json().to_string()),
+    ]);
+pub(crate) const ZONES: Table<Domain, StoredZone> =
+    Table::<Domain, StoredZone>::new("dns_zones", "dns:_zone:{}").columns(&[
+        Column::text("name", |name, _| name.to_string()),
+        Column::flag("is_enabled", |_, zone| zone.is_enabled),
+        Column::text("description", |_, zone| zone.description.clone()),
+    ]);
 /// Each change of a record rewrites the empty row of its zone here. The zone's serial number is the revision of
 /// this row or of the zone, whichever is newer.
 pub(crate) const CHANGES: Table<Domain, Bytes> = Table::raw("dns_changes", "dns:_change:{}");
@@ -20,7 +39,7 @@ pub(crate) const CHANGES: Table<Domain, Bytes> = Table::raw("dns_changes", "dns:
 pub const TABLES: [&dyn AnyTable; 3] = [&RECORDS, &ZONES, &CHANGES];
 
 record! {
-    /// What is stored of the values of one record type.
+    /// The stored values of one record type.
     pub struct StoredRecord {
         /// Their type.
         pub record_type: RecordType,
@@ -30,7 +49,7 @@ record! {
         pub data_json: String [MAX_DNS_DATA_BYTES],
     }
 
-    /// What is stored of a zone.
+    /// A zone's stored settings.
     pub struct StoredZone {
         /// Whether its names are answered.
         pub is_enabled: bool,

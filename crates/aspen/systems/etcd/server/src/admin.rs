@@ -1,7 +1,7 @@
 //! Members, the state of the node, and tokens.
 
 use aspen_api::cluster::{
-    Faculty, GetClusterState, GetHealth, GetLeader, GetMetrics, TransferLeader, TriggerSnapshot,
+    GetClusterState, GetHealth, GetLeader, GetMetrics, HealthCheck, TransferLeader, TriggerSnapshot,
 };
 use aspen_api::kv::{HashKeys, ScanKeys};
 use aspen_api::{ErrorCode, KeyRange, MemberId, Prefix, Revision};
@@ -76,7 +76,7 @@ pub(crate) async fn status(session: Session, _: Empty) -> Result<StatusResponse,
         raft_index: metrics.last_log_index.unwrap_or(0),
         raft_term: metrics.term,
         raft_applied_index: applied,
-        errors: health.obstacles(Faculty::Writable).map(|reason| reason.text.clone()).collect(),
+        errors: health.obstacles(HealthCheck::Writable).map(|reason| reason.text.clone()).collect(),
         is_learner: state.nodes.iter().any(|node| node.node_id == own && node.is_learner),
     })
 }
@@ -184,11 +184,11 @@ pub(crate) async fn authenticate(
 }
 
 /// Whether the node can do something; otherwise why not.
-pub(crate) async fn can(session: &Session, faculty: Faculty) -> Result<(), String> {
+pub(crate) async fn can(session: &Session, health_check: HealthCheck) -> Result<(), String> {
     match session.node.own.call(None, GetHealth {}).await {
-        Ok(health) if health.can(faculty) => Ok(()),
+        Ok(health) if health.can(health_check) => Ok(()),
         Ok(health) => {
-            let why: Vec<_> = health.obstacles(faculty).map(|reason| &*reason.text).collect();
+            let why: Vec<_> = health.obstacles(health_check).map(|reason| &*reason.text).collect();
             Err(why.join("; "))
         }
         Err(error) => Err(error.message),
@@ -200,7 +200,7 @@ pub(crate) async fn check_health(
     session: Session,
     _: Empty,
 ) -> Result<HealthCheckResponse, Status> {
-    let status = match can(&session, Faculty::Readable).await {
+    let status = match can(&session, HealthCheck::Readable).await {
         Ok(()) => ServingStatus::Serving,
         Err(_) => ServingStatus::NotServing,
     };

@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Response, StatusCode};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
@@ -103,14 +104,8 @@ fn trailers(error: Option<&Status>) -> HeaderMap {
 
 /// Escapes everything but printable ASCII, as gRPC asks.
 fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' '..=b'~' if byte != b'%' => out.push(byte.into()),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The error of a JSON call.
@@ -194,17 +189,17 @@ pub(crate) fn page(status: StatusCode, text: impl Into<Bytes>) -> Response<Body>
 }
 
 /// Sends the answers of a stream.
-pub(crate) struct Answers {
+pub(crate) struct ResponseSender {
     format: Format,
     parts: mpsc::Sender<Result<Bytes, Status>>,
 }
 
 /// The client has disconnected.
-pub(crate) struct Gone;
+pub(crate) struct Disconnected;
 
-impl Answers {
+impl ResponseSender {
     /// Sends a message once there is room for it.
-    pub(crate) async fn send(&self, message: &impl Message) -> Result<(), Gone> {
+    pub(crate) async fn send(&self, message: &impl Message) -> Result<(), Disconnected> {
         let part = self.format.write(message).map(|part| match self.format {
             Format::Grpc => part,
             Format::Json => {
@@ -215,12 +210,12 @@ impl Answers {
                 line.freeze()
             }
         });
-        self.parts.send(part).await.map_err(|_| Gone)
+        self.parts.send(part).await.map_err(|_| Disconnected)
     }
 
     /// Sends a part of a message once there is room for it.
-    pub(crate) async fn send_part(&self, part: Bytes) -> Result<(), Gone> {
-        self.parts.send(Ok(part)).await.map_err(|_| Gone)
+    pub(crate) async fn send_part(&self, part: Bytes) -> Result<(), Disconnected> {
+        self.parts.send(Ok(part)).await.map_err(|_| Disconnected)
     }
 
     /// Ends the stream with an error.
@@ -231,13 +226,13 @@ impl Answers {
 }
 
 /// An answer whose parts `serve` sends.
-pub(crate) fn stream<F>(format: Format, serve: impl FnOnce(Answers) -> F) -> Response<Body>
+pub(crate) fn stream<F>(format: Format, serve: impl FnOnce(ResponseSender) -> F) -> Response<Body>
 where
     F: Future<Output = ()> + Send + 'static,
 {
     // One message waits while the one before it is sent.
     let (sender, parts) = mpsc::channel(1);
-    let task = tokio::spawn(serve(Answers { format, parts: sender }));
+    let task = tokio::spawn(serve(ResponseSender { format, parts: sender }));
     let kind = if format == Format::Grpc { GRPC } else { JSON };
     response(kind, Body::Stream { format, parts, task })
 }

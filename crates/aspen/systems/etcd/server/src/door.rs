@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::cluster::{Faculty, GetLeader, GetNodeInfo};
+use aspen_api::cluster::{GetLeader, GetNodeInfo, HealthCheck};
 use aspen_api::kv::Transact;
 use aspen_api::service::Services;
 use aspen_door::Credentials;
@@ -175,7 +175,7 @@ impl Shared {
             }
             "/health" => {
                 let session = Session::new(self.node.clone(), None, false);
-                match can(&session, Faculty::Writable).await {
+                match can(&session, HealthCheck::Writable).await {
                     Ok(()) => page(StatusCode::OK, r#"{"health":"true"}"#),
                     Err(reason) => {
                         let answer = serde_json::json!({ "health": "false", "reason": reason });

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
-use crate::answer::Answers;
+use crate::answer::ResponseSender;
 use crate::kv::refusal;
 use crate::proto::{
     Answered, Empty, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
@@ -83,7 +83,7 @@ async fn renew(session: Session, id: i64) -> Result<LeaseKeepAliveResponse, Stat
 pub(crate) async fn keep_alive(
     session: Session,
     mut requests: Messages<LeaseRequest>,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseSender>,
 ) -> Result<(), End> {
     // The node renews leases in groups. One after the other, each renewal would wait for its own group.
     let mut pending = FuturesOrdered::new();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aspen_api::service::BoxFuture;
 use hyper::Response;
 
-use crate::answer::{Answers, Body, Gone, stream, whole};
+use crate::answer::{Body, Disconnected, ResponseSender, stream, whole};
 use crate::session::Session;
 use crate::status::Status;
 use crate::upload::Upload;
@@ -28,8 +28,8 @@ pub(crate) enum End {
     Failed(Status),
 }
 
-impl From<Gone> for End {
-    fn from(_: Gone) -> Self {
+impl From<Disconnected> for End {
+    fn from(_: Disconnected) -> Self {
         Self::Gone
     }
 }
@@ -112,7 +112,7 @@ impl Routes {
         self,
         rpc: &'static str,
         paths: &[&'static str],
-        call: fn(Session, Messages<Q>, Arc<Answers>) -> F,
+        call: fn(Session, Messages<Q>, Arc<ResponseSender>) -> F,
     ) -> Self
     where
         F: Future<Output = Result<(), End>> + Send + 'static,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use aspen_api::cluster::{
-    Faculty, GetClusterTicket, GetHealth, GetNodeInfo, GetRaftMetrics, RaftMetricsResult,
+    GetClusterTicket, GetHealth, GetNodeInfo, GetRaftMetrics, HealthCheck, RaftMetricsResult,
 };
 use aspen_api::service::Services;
 use aspen_api::{ApiError, ClusterTicket, ErrorCode, Request, Revision};
@@ -125,7 +125,7 @@ impl Node {
             return can_read;
         }
         let health = self.own.call(None, GetHealth {}).await;
-        let can_read = health.is_ok_and(|health| health.can(Faculty::Readable));
+        let can_read = health.is_ok_and(|health| health.can(HealthCheck::Readable));
         *lock(&self.can_read) = Some((Instant::now(), can_read));
         can_read
     }

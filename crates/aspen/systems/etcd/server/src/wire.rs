@@ -238,7 +238,7 @@ impl<M: Message> Messages<M> {
 
     fn receive(&mut self, data: Bytes) -> Result<(), Status> {
         let len = self.received.len() + data.len();
-        // What is beyond one message may be others.
+        // Bytes beyond one message may belong to further messages.
         if len > 2 * (HEAD + self.max) {
             return Err(Status::TOO_LARGE);
         }

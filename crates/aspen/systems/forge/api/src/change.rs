@@ -11,7 +11,7 @@ use core::fmt;
 use aspen_api::codec::Wire;
 use aspen_api::codec::{DecodeError, Input};
 use aspen_api::{choice, numbers, record};
-use aspen_auth::limits::MAX_DELEGATION_DEPTH;
+use aspen_auth::limits::MAX_CHAIN_IDS;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use net_crypto::{SIGNATURE_BYTES, verify};
@@ -37,7 +37,7 @@ numbers! {
 }
 
 choice! {
-    /// What a change does.
+    /// The effect of a change.
     pub enum Action {
         /// Opens an issue.
         OpenIssue {
@@ -113,8 +113,8 @@ record! {
     /// Enough of a token to tell whether it is still valid. It has no secret.
     #[derive(Default)]
     pub struct Credential {
-        /// The ids of the token and of the tokens that it was delegated from, 32 bytes each.
-        pub chain: Bytes [32 * (MAX_DELEGATION_DEPTH as usize + 1)],
+        /// The ids of the token, of the tokens that it was delegated from, and of its issuer; 32 bytes each.
+        pub chain: Bytes [32 * MAX_CHAIN_IDS],
         /// When the first of them expires, in Unix milliseconds.
         pub expires_ms: u64,
     }
@@ -153,7 +153,7 @@ record! {
         pub time_ms: u64,
         /// The node that checked the author's token, and signed.
         pub signer: EntityId,
-        /// What it does.
+        /// Its effect.
         pub action: Action,
         /// Present if it was edited.
         pub correction: Option<Correction>,

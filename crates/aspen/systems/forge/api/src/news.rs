@@ -17,7 +17,7 @@ const ROW_MS: u64 = 60_000;
 
 numbers! {
     /// What a person did with an issue or a patch.
-    pub enum Deed {
+    pub enum ReviewAction {
         /// Opened it, or opened it again.
         Opened = 0 as "opened",
         /// Gave the patch another head or base.
@@ -52,7 +52,7 @@ choice! {
             /// Who.
             actor: Holder,
             /// How.
-            deed: Deed,
+            deed: ReviewAction,
             /// Its state afterwards.
             review: Summary,
             /// The text of a comment, unless it is long.

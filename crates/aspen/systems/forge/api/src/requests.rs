@@ -32,7 +32,7 @@ choice! {
             /// Markdown.
             text: String [MAX_COMMENT_BYTES],
             /// The line of the patch's head that it is about.
-            place: Option<Place>,
+            place: Option<FileLine>,
         } = 0,
         /// Closes it.
         Close {} = 1,
@@ -80,7 +80,7 @@ choice! {
 
 record! {
     /// A line of a file.
-    pub struct Place {
+    pub struct FileLine {
         /// The file.
         pub path: String [MAX_COMMENT_PATH_BYTES],
         /// The first line is 1.
@@ -365,7 +365,7 @@ request! {
     kind: |_| READ;
     needs: |request| request.repo.needs(Role::Read);
 
-    /// Has a member sign a bearer token for a person. The cluster lists it, so it outlives that member.
+    /// Has a member sign a bearer token for a person. The cluster lists it by the person's name.
     /// `FEATURE_DISABLED` if the cluster trusts only other issuers.
     pub struct IssueToken {
         /// The name of its holder.
@@ -378,7 +378,7 @@ request! {
     number: family::FORGE, 11;
     reply: IssuedToken;
     kind: |_| Kind::Write;
-    needs: |_| Needs::Admin("create tokens");
+    needs: |_| Needs::AdminOf(Scope::Repos, "create tokens");
 
     /// Checks the token of the request, and tells whose it is.
     pub struct WhoAmI {}
@@ -415,7 +415,7 @@ request! {
     number: family::FORGE, 15;
     reply: TokenList;
     kind: |_| READ;
-    needs: |_| Needs::Admin("list tokens");
+    needs: |_| Needs::AdminOf(Scope::Repos, "list tokens");
 
     /// Revokes such tokens of a person, and returns them. `NOT_FOUND` if there are none.
     pub struct RevokeTokens {
@@ -427,7 +427,7 @@ request! {
     number: family::FORGE, 16;
     reply: TokenList;
     kind: |_| Kind::Write;
-    needs: |_| Needs::Admin("revoke tokens");
+    needs: |_| Needs::AdminOf(Scope::Repos, "revoke tokens");
 
     /// Tells whether a patch can be merged. `CONFLICT` unless it is open.
     pub struct GetPatchStatus {

@@ -66,7 +66,7 @@ record! {
         pub head: Oid,
         /// Who pushed that commit.
         pub pusher: Holder,
-        /// Who has approved that commit.
+        /// The approvals of that commit.
         pub approvals: Vec<Approval> [MAX_APPROVALS + 2],
         /// How it was merged.
         pub merged: Option<Merged>,

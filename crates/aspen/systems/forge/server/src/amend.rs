@@ -11,7 +11,7 @@ use crate::person::Actor;
 use crate::reviews::Loaded;
 use crate::rows::CHANGES;
 use crate::steps::checked_title;
-use crate::{Answer, conflict, invalid, not_found, too_large, unavailable};
+use crate::{ApiResult, conflict, invalid, not_found, too_large, unavailable};
 
 /// A person who wants to change what somebody wrote.
 #[derive(Clone, Copy)]
@@ -29,7 +29,7 @@ pub(crate) struct Amendment<'a> {
 }
 
 impl Editor<'_> {
-    fn ensure_may_change(self, author: &Holder) -> Answer<()> {
+    fn ensure_may_change(self, author: &Holder) -> ApiResult<()> {
         if self.is_admin || self.actor.name.person() == author.person() {
             return Ok(());
         }
@@ -45,7 +45,7 @@ impl Edit {
         editor: Editor<'_>,
         loaded: &mut Loaded,
         new: &Amendment<'_>,
-    ) -> Answer<bool> {
+    ) -> ApiResult<bool> {
         let review = &loaded.review;
         let title = new.title.map_or_else(|| Ok(review.summary.title.clone()), checked_title)?;
         let text = new.text.unwrap_or(&review.text).to_owned();
@@ -79,7 +79,7 @@ impl Edit {
         loaded: &mut Loaded,
         place: u64,
         new: Option<&str>,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let (kind, number) = (loaded.review.summary.kind().name(), loaded.review.summary.number);
         let found = (1..).zip(loaded.review.comments()).find(|(own, _)| *own == place);
         let (_, entry) = found.ok_or_else(|| {
@@ -103,7 +103,7 @@ impl Edit {
         self.replace(editor, loaded, change, growth)
     }
 
-    async fn stored(&self, loaded: &Loaded, id: ChangeId) -> Answer<Change> {
+    async fn stored(&self, loaded: &Loaded, id: ChangeId) -> ApiResult<Change> {
         let key = (self.row.repo.id, Hex(loaded.review.summary.number), id.to_string());
         let change = self.get(&CHANGES, key).await?.ok_or_else(damaged)?.change;
         let count = change.correction.as_ref().map_or(0, |known| known.count);
@@ -118,7 +118,7 @@ impl Edit {
         loaded: &Loaded,
         mut change: Change,
         growth: usize,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         if growth > 0 && loaded.size.1 + growth >= MAX_REVIEW_BYTES * 80 / 100 {
             return Err(too_large("the texts are too long together; shorten some"));
         }

@@ -5,7 +5,7 @@
 use aspen_auth::{TokenId, Verified};
 use aspen_forge::{Credential, State, Summary};
 
-use crate::{Answer, Forge, rows};
+use crate::{ApiResult, Forge, rows};
 
 /// What an approval remembers of a token.
 pub(crate) fn credential(token: &Verified) -> Credential {
@@ -15,7 +15,7 @@ pub(crate) fn credential(token: &Verified) -> Credential {
 
 impl Forge {
     /// Marks the approvals of an open patch whose tokens are revoked or expired.
-    pub(crate) async fn mark_lapsed(&self, summary: &mut Summary) -> Answer<()> {
+    pub(crate) async fn mark_lapsed(&self, summary: &mut Summary) -> ApiResult<()> {
         let (State::Open, Some(patch)) = (summary.state, &mut summary.patch) else { return Ok(()) };
         let chains = patch.approvals.iter().flat_map(|own| own.credential.chain.as_chunks().0);
         let tokens = chains.map(|id| TokenId(*id)).collect();

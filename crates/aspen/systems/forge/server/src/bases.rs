@@ -17,10 +17,10 @@ use crate::person::Actor;
 use crate::reviews::Loaded;
 use crate::rows::{self, OPEN_PATCHES, PATCHES};
 use crate::steps::open_patch;
-use crate::{Answer, Cause, Git, invalid};
+use crate::{ApiResult, Cause, Git, invalid};
 
 /// A review that is too long for another change must not stop a push or a merge of another branch.
-fn unless_too_long<T>(answer: Answer<T>) -> Answer<Option<T>> {
+fn unless_too_long<T>(answer: ApiResult<T>) -> ApiResult<Option<T>> {
     match answer {
         Err(error) if error.code == ErrorCode::TooLarge => Ok(None),
         answer => answer.map(Some),
@@ -34,7 +34,7 @@ impl Edit {
         actor: &Actor,
         loaded: &mut Loaded,
         base: &Branch,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         if open_patch(&loaded.review, None)?.branch == *base {
             return Err(invalid(format!("{base} is the branch of the patch; choose another base")));
         }
@@ -43,7 +43,7 @@ impl Edit {
     }
 
     /// Tells pipelines of a patch with a new base. The run has the rights of the person who pushed.
-    pub(crate) async fn tell_of_new_base(&mut self, summary: &Summary) -> Answer<()> {
+    pub(crate) async fn tell_of_new_base(&mut self, summary: &Summary) -> ApiResult<()> {
         let Some(patch) = summary.patch.as_ref().filter(|own| self.branch(&own.branch).is_ok())
         else {
             return Ok(());
@@ -69,7 +69,7 @@ impl Edit {
     }
 
     /// The open patches for some bases, whose own branches stay as they are.
-    async fn patches_for(&self, bases: &BTreeSet<Branch>) -> Answer<Vec<Summary>> {
+    async fn patches_for(&self, bases: &BTreeSet<Branch>) -> ApiResult<Vec<Summary>> {
         let (store, id, at) = (&self.forge.site.store, self.row.repo.id, Some(self.revision()));
         if self.row.repo.open_patches == 0 || bases.is_empty() {
             return Ok(Vec::new());
@@ -92,7 +92,7 @@ impl Edit {
         actor: &Actor,
         deleted: &Branch,
         base: &Branch,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let patches = self.patches_for(&[deleted.clone()].into()).await?;
         for summary in patches.iter().take(MAX_FOLLOWING_PATCHES) {
             self.move_patch(actor, summary, base).await?;
@@ -101,7 +101,12 @@ impl Edit {
     }
 
     /// Returns whether the patch has moved.
-    async fn move_patch(&mut self, actor: &Actor, patch: &Summary, base: &Branch) -> Answer<bool> {
+    async fn move_patch(
+        &mut self,
+        actor: &Actor,
+        patch: &Summary,
+        base: &Branch,
+    ) -> ApiResult<bool> {
         if self.branch(base).is_err() || patch.patch.as_ref().is_none_or(|own| own.branch == *base)
         {
             return Ok(false);
@@ -116,7 +121,11 @@ impl Edit {
 
     /// After the refs of a push: moves patches for deleted branches to the default branch, and marks patches as
     /// merged whose commits were pushed to their base. Returns lines for the person.
-    pub(crate) async fn follow_bases(&mut self, actor: &Actor, git: &Git) -> Answer<Vec<String>> {
+    pub(crate) async fn follow_bases(
+        &mut self,
+        actor: &Actor,
+        git: &Git,
+    ) -> ApiResult<Vec<String>> {
         let changed: Vec<_> = self.changed_branches().collect();
         let bases = changed.iter().filter(|(_, before, _)| before.is_some());
         let patches = self.patches_for(&bases.map(|(branch, ..)| branch.clone()).collect()).await?;
@@ -149,8 +158,8 @@ impl Edit {
     }
 }
 
-/// The newest commits that a branch gets. Those of a very large push are left out.
-async fn gained(git: &Git, before: Oid, after: Option<Oid>) -> Answer<BTreeSet<Oid>> {
+/// The newest commits that a branch gets. In a very large push, older commits are left out.
+async fn gained(git: &Git, before: Oid, after: Option<Oid>) -> ApiResult<BTreeSet<Oid>> {
     let Some(after) = after else { return Ok(BTreeSet::new()) };
     let call = git.call(["rev-list", "--max-count=100000", &format!("{before}..{after}"), "--"]);
     Ok(object_ids(&call.bytes().await?).collect())

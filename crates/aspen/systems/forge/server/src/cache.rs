@@ -18,7 +18,7 @@ use aspen_forge::{Branch, Oid, RepoName};
 use crate::edit::Lock;
 use crate::quarantine::Quarantine;
 use crate::rows::{self, REFS, RepoRow};
-use crate::{Answer, Forge, Git, on_disk, random};
+use crate::{ApiResult, Forge, Git, on_disk, random};
 
 /// Refs by their full names.
 pub(crate) type Refs = BTreeMap<String, Oid>;
@@ -52,7 +52,7 @@ static BOOT: LazyLock<String> = LazyLock::new(|| {
 });
 
 record! {
-    /// What a cache has.
+    /// The contents of a cache.
     pub struct Position {
         /// The repository.
         pub name: RepoName,
@@ -148,12 +148,13 @@ pub(crate) async fn sync(
     git: Git,
     (row, revision): (RepoRow, Revision),
     lock: Lock,
-) -> Answer<()> {
+) -> ApiResult<()> {
     let (cache, own) = (git.folder.clone(), row.clone());
     let mut position = on_disk(move || load(&cache, &own, revision)).await?;
     if position.version == row.version {
         return Ok(());
     }
+    let _pending = forge.caches.reserve(&git.folder, &row.repo)?;
     let (store, id) = (&forge.site.store, row.repo.content_id);
     let packs = rows::packs_after(store, (id, position.last_pack), Some(revision));
     let refs = rows::all(store, || REFS.scan().under(&id).at(revision));

@@ -18,7 +18,7 @@ use crate::git::object_ids;
 use crate::limits::{
     MAX_CHECKED_TREES, MAX_PUSHED_COMMITS, MAX_TREE_BYTES, MAX_TREE_DEPTH, TREE_CHECK_TIME,
 };
-use crate::{Answer, Git, invalid, too_large, unavailable};
+use crate::{ApiResult, Git, invalid, too_large, unavailable};
 
 /// Trees that git is asked for at once.
 const BATCH: usize = 1_000;
@@ -26,7 +26,7 @@ const BATCH: usize = 1_000;
 const LINE_BYTES: usize = 41;
 
 /// Checks the commits that no ref reaches yet, and further trees. The caller has a turn.
-pub(crate) async fn check(git: &Git, commits: &[Oid], trees: &[Oid]) -> Answer<()> {
+pub(crate) async fn check(git: &Git, commits: &[Oid], trees: &[Oid]) -> ApiResult<()> {
     if commits.is_empty() && trees.is_empty() {
         return Ok(());
     }
@@ -48,8 +48,8 @@ fn lines(ids: impl Iterator<Item = Oid>) -> String {
     ids.map(|id| format!("{id}\n")).collect()
 }
 
-async fn walk(git: &Git, roots: Vec<Oid>) -> Answer<()> {
-    let (questions, mut asked) = mpsc::channel::<Answer<Bytes>>(1);
+async fn walk(git: &Git, roots: Vec<Oid>) -> ApiResult<()> {
+    let (questions, mut asked) = mpsc::channel::<ApiResult<Bytes>>(1);
     let input = stream::poll_fn(move |context| asked.poll_recv(context)).boxed();
     let mut call = git.call(["cat-file", "--batch=%(objectsize)"]).in_push().input_stream(input);
     let mut process = call.spawn().await?;
@@ -65,7 +65,7 @@ async fn walk(git: &Git, roots: Vec<Oid>) -> Answer<()> {
                 read_tree(&mut output, &mut tree).await?;
                 for folder in folders(&tree) {
                     if deepest.get(&folder).is_none_or(|known| *known <= depth) {
-                        ensure_room(depth, pending.len())?;
+                        check_limits(depth, pending.len())?;
                         deepest.insert(folder, depth + 1);
                         pending.push((folder, depth + 1));
                     }
@@ -79,7 +79,7 @@ async fn walk(git: &Git, roots: Vec<Oid>) -> Answer<()> {
     Ok(())
 }
 
-fn ensure_room(depth: u16, pending: usize) -> Answer<()> {
+fn check_limits(depth: u16, pending: usize) -> ApiResult<()> {
     if depth >= MAX_TREE_DEPTH {
         return Err(invalid(format!(
             "a commit has more than {MAX_TREE_DEPTH} folders within each other, which git cannot clone \
@@ -97,7 +97,7 @@ fn broken() -> aspen_api::ApiError {
 }
 
 /// Reads one answer of `git cat-file --batch`: a line with the size, the content, and a line end.
-async fn read_tree(output: &mut (impl AsyncBufRead + Unpin), tree: &mut Vec<u8>) -> Answer<()> {
+async fn read_tree(output: &mut (impl AsyncBufRead + Unpin), tree: &mut Vec<u8>) -> ApiResult<()> {
     let mut line = String::new();
     output.read_line(&mut line).await.map_err(|_| broken())?;
     let bytes: usize = line.trim_end().parse().map_err(|_| broken())?;

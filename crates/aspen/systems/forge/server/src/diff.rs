@@ -16,7 +16,7 @@ use aspen_forge::Oid;
 use aspen_forge::limits::MAX_DIFF_BYTES;
 
 use crate::limits::{MAX_FORCED_TEXT_BYTES, MAX_FORCED_TEXT_FILES};
-use crate::{Answer, Git, GitCall};
+use crate::{ApiResult, Git, GitCall};
 
 /// Git knows this tree in every repository.
 const EMPTY_TREE: &str = "4b825dc642cb6eb9a060e54bf8d69288fbee4904";
@@ -73,7 +73,7 @@ impl Diff {
         (old, new): (Option<Oid>, Oid),
         paths: &[&[u8]],
         bound: fn(GitCall) -> GitCall,
-    ) -> Answer<Self> {
+    ) -> ApiResult<Self> {
         let ids = [old.map_or(EMPTY_TREE.to_owned(), |old| old.to_string()), new.to_string()];
         let call = |options: &[&str], paths: &[&[u8]]| {
             let start = ["diff-tree", "-r", "--raw", "-z", "-p", "-M", "-l500"];
@@ -96,14 +96,14 @@ impl Diff {
         }
     }
 
-    async fn run(call: GitCall) -> Answer<Self> {
+    async fn run(call: GitCall) -> ApiResult<Self> {
         let output = call.limit(MAX_DIFF_BYTES).run().await?;
         let is_cut = output.is_truncated;
         Ok(Self { bytes: if is_cut { output.stdout } else { output.checked()? }, is_cut })
     }
 
     /// The paths of the first binary files that are small enough to compare as text.
-    async fn small_binaries(&self, git: &Git) -> Answer<Vec<&[u8]>> {
+    async fn small_binaries(&self, git: &Git) -> ApiResult<Vec<&[u8]>> {
         let mut files = self.files();
         // Long paths could pass the system's limit on arguments.
         let is_short = |path: &[u8]| path.len() <= 1_024;
@@ -122,7 +122,7 @@ impl Diff {
         Ok(small.flat_map(|(file, _)| file.paths()).collect())
     }
 
-    /// Replaces the patches of binary files with those of another diff, where these are mostly text.
+    /// Replaces the patches of binary files with the patches of another diff, if the files are mostly text.
     fn with_texts(&self, forced: &Self) -> Self {
         let mut texts = forced.files();
         texts.retain(|text| text.is_whole && text.is_mostly_text());

@@ -22,7 +22,7 @@ use crate::person::Actor;
 use crate::quarantine::NewPack;
 use crate::rows::{self, PACKS, REFS, REPOS, Receipt, RefRow, RepoRow};
 use crate::{
-    Answer, EVENTS, Event, Forge, Git, not_found, on_disk, to_the_end, too_large, unavailable,
+    ApiResult, EVENTS, Event, Forge, Git, not_found, on_disk, to_the_end, too_large, unavailable,
 };
 
 /// The turn of a repository on this node. Work that outlives its caller holds a clone.
@@ -55,16 +55,16 @@ fn may_pass(error: &ApiError) -> bool {
 }
 
 /// Repeats a request, which must be harmless to repeat, while the cluster elects a leader.
-pub(crate) async fn patiently<T, F>(ask: impl FnMut() -> F) -> Answer<T>
+pub(crate) async fn retry<T, F>(ask: impl FnMut() -> F) -> ApiResult<T>
 where
-    F: Future<Output = Answer<T>>,
+    F: Future<Output = ApiResult<T>>,
 {
     until(Instant::now() + FORGE_RETRY_TIME, ask).await
 }
 
-async fn until<T, F>(deadline: Instant, mut ask: impl FnMut() -> F) -> Answer<T>
+async fn until<T, F>(deadline: Instant, mut ask: impl FnMut() -> F) -> ApiResult<T>
 where
-    F: Future<Output = Answer<T>>,
+    F: Future<Output = ApiResult<T>>,
 {
     loop {
         match ask().await {
@@ -76,7 +76,7 @@ where
 }
 
 /// The error after too many attempts.
-pub(crate) fn overtaken() -> ApiError {
+pub(crate) fn too_many_conflicts() -> ApiError {
     unavailable(format!(
         "other changes of the repository came first {MAX_EDIT_ATTEMPTS} times; try again"
     ))
@@ -89,7 +89,11 @@ impl Forge {
     }
 
     /// The row of a repository, and a transaction that commits only while the row stays the same.
-    pub(crate) async fn row(&self, name: &RepoName, deadline: Instant) -> Answer<(RepoRow, Txn)> {
+    pub(crate) async fn row(
+        &self,
+        name: &RepoName,
+        deadline: Instant,
+    ) -> ApiResult<(RepoRow, Txn)> {
         let (txn, key) = (self.site.transactor().begin(), REPOS.key(name)?);
         // The transaction does not read the rows that it replaces, so it cannot tell whether it frees room.
         // Packs, new reviews and comments have checks of their own.
@@ -106,7 +110,7 @@ impl Forge {
 
 impl Edit {
     /// Waits for the repository's turn and reads its row. `nonce` names the request, in all of its attempts.
-    pub(crate) async fn begin(forge: &Arc<Forge>, name: &RepoName, nonce: u64) -> Answer<Self> {
+    pub(crate) async fn begin(forge: &Arc<Forge>, name: &RepoName, nonce: u64) -> ApiResult<Self> {
         // Callers that wait in line while the cluster has no leader give up together.
         let deadline = Instant::now() + FORGE_RETRY_TIME;
         let lock = forge.lock(name).await;
@@ -143,14 +147,14 @@ impl Edit {
     }
 
     /// Brings the cache to the state that was read.
-    pub(crate) async fn sync(&self) -> Answer<Git> {
+    pub(crate) async fn sync(&self) -> ApiResult<Git> {
         let state = (self.read.clone(), self.revision());
         to_the_end(cache::sync(self.forge.clone(), self.git(), state, self.lock.clone())).await?;
         Ok(self.git())
     }
 
     /// The same, and reads the refs.
-    pub(crate) async fn load_refs(&mut self) -> Answer<Git> {
+    pub(crate) async fn load_refs(&mut self) -> ApiResult<Git> {
         let git = self.sync().await?;
         let cache = git.folder.clone();
         (self.refs, self.has_refs) = (on_disk(move || cache::read_refs(&cache)).await?, true);
@@ -168,7 +172,11 @@ impl Edit {
     }
 
     /// A row as it was when the repository was read.
-    pub(crate) async fn get<K: RowKey, V>(&self, table: &Table<K, V>, key: K) -> Answer<Option<V>> {
+    pub(crate) async fn get<K: RowKey, V>(
+        &self,
+        table: &Table<K, V>,
+        key: K,
+    ) -> ApiResult<Option<V>> {
         let (store, at) = (&self.forge.site.store, Some(self.revision()));
         Ok(rows::values(store, (table, &[key]), at).await?.pop().flatten())
     }
@@ -217,7 +225,7 @@ impl Edit {
 
     /// Commits the writes, and the row of a new pack, which is then taken. Returns `false` if another change
     /// came first: begin again then. After `TIMEOUT` it is unknown whether the change happened.
-    pub(crate) async fn commit(mut self, pack: &mut Option<NewPack>) -> Answer<bool> {
+    pub(crate) async fn commit(mut self, pack: &mut Option<NewPack>) -> ApiResult<bool> {
         if let Some(pack) = pack {
             self.row.last_pack += 1;
             self.row.repo.bytes += pack.row.bytes;
@@ -246,7 +254,7 @@ impl Edit {
     }
 
     /// Deletes the row of the repository, with the writes.
-    pub(crate) async fn commit_removal(self) -> Answer<bool> {
+    pub(crate) async fn commit_removal(self) -> ApiResult<bool> {
         self.txn.delete(&REPOS, &self.row.repo.name);
         self.txn.delete(&NEWS, &self.row.repo.name);
         Ok(self.transact().await?.is_some())
@@ -254,9 +262,9 @@ impl Edit {
 
     /// `None` if the change did not happen. Otherwise whether this very transaction made it, and not an earlier
     /// attempt of the request.
-    async fn transact(&self) -> Answer<Option<bool>> {
+    async fn transact(&self) -> ApiResult<Option<bool>> {
         let (name, mut attempts) = (&self.row.repo.name, 0);
-        let sent = patiently(|| {
+        let sent = retry(|| {
             attempts += 1;
             self.txn.commit()
         });
@@ -288,6 +296,7 @@ impl Edit {
         let cache = self.git().folder;
         let Self { forge, row, refs, lock, .. } = self;
         let (name, bytes) = (row.repo.name.clone(), pack.as_ref().map_or(0, |pack| pack.row.bytes));
+        forge.caches.count(&cache, &row.repo);
         let advanced = on_disk(move || {
             let _lock = lock;
             cache::advance(&cache, (&row, &refs), pack.as_ref().map(|pack| &pack.objects))

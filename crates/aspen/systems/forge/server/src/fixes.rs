@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aspen_api::ErrorCode;
 use aspen_forge::{Review, ReviewKind};
 
-use crate::Answer;
+use crate::ApiResult;
 use crate::edit::Edit;
 use crate::limits::MAX_FIXED_ISSUES;
 use crate::person::Actor;
@@ -26,7 +26,7 @@ fn fixed(line: &str) -> impl Iterator<Item = u64> {
 
 impl Edit {
     /// Closes the issues that the title and the text of a merged patch name.
-    pub(crate) async fn close_fixed(&mut self, actor: &Actor, patch: &Review) -> Answer<()> {
+    pub(crate) async fn close_fixed(&mut self, actor: &Actor, patch: &Review) -> ApiResult<()> {
         let lines = [patch.summary.title.as_str()].into_iter().chain(patch.text.lines());
         let numbers: BTreeSet<_> = lines.flat_map(fixed).collect();
         for number in numbers.into_iter().take(MAX_FIXED_ISSUES) {

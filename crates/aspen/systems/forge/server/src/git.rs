@@ -25,9 +25,9 @@ use crate::limits::{
     MAX_GIT_OUTPUT_BYTES, MAX_GIT_PACK_MEMORY_BYTES,
 };
 use crate::process::{Allowance, Process, read_up_to};
-use crate::program::{Program, Turn};
+use crate::program::{Permit, Program};
 use crate::scrub::Reason;
-use crate::{Answer, unavailable};
+use crate::{ApiResult, unavailable};
 
 /// Git in one bare repository.
 #[derive(Clone)]
@@ -43,7 +43,7 @@ pub struct GitCall {
     git: Git,
     arguments: Vec<std::ffi::OsString>,
     variables: Vec<(&'static str, String)>,
-    input: Option<BoxStream<'static, Answer<Bytes>>>,
+    input: Option<BoxStream<'static, ApiResult<Bytes>>>,
     files: (Option<File>, Option<File>),
     limit: usize,
     time: Duration,
@@ -97,7 +97,7 @@ impl Git {
 
     /// Id and type of the object that each name stands for, such as `main^{commit}` or `main:README.md`; `None`
     /// if there is no such object.
-    pub async fn objects(&self, names: &[String]) -> Answer<Vec<Option<(Oid, String)>>> {
+    pub async fn objects(&self, names: &[String]) -> ApiResult<Vec<Option<(Oid, String)>>> {
         let line = |name: &String| match name.contains(['\n', '\r', '\0']) {
             true => "\n".to_owned(),
             false => format!("{name}\n"),
@@ -115,7 +115,7 @@ impl Git {
 
     /// The newest commits in the history of both commits, in order of their ids; none if their histories are
     /// unrelated.
-    pub(crate) async fn merge_bases(&self, one: Oid, other: Oid) -> Answer<Vec<Oid>> {
+    pub(crate) async fn merge_bases(&self, one: Oid, other: Oid) -> ApiResult<Vec<Oid>> {
         let call = self.call(["merge-base", "--all", &one.to_string(), &other.to_string()]);
         let output = call.run().await?;
         if output.code == Some(1) {
@@ -134,7 +134,7 @@ pub(crate) fn object_ids(output: &[u8]) -> impl Iterator<Item = Oid> {
 
 impl GitOutput {
     /// The output of a command that succeeded and was not cut.
-    pub fn checked(self) -> Answer<Vec<u8>> {
+    pub fn checked(self) -> ApiResult<Vec<u8>> {
         match (self.is_truncated, self.code) {
             (true, _) => Err(crate::too_large("git has more output than the node keeps in memory")),
             (false, Some(0)) => Ok(self.stdout),
@@ -155,7 +155,7 @@ impl GitOutput {
     }
 
     /// The object id in the first line of such a command.
-    pub fn oid(self) -> Answer<Oid> {
+    pub fn oid(self) -> ApiResult<Oid> {
         let text = String::from_utf8_lossy(&self.checked()?).into_owned();
         let oid = text.lines().next().and_then(|line| line.parse().ok());
         oid.ok_or_else(|| ApiError::new(ErrorCode::InternalError, "git printed no object id"))
@@ -170,7 +170,7 @@ impl GitCall {
     }
 
     /// Gives the command its input as it comes. An error ends the input.
-    pub(crate) fn input_stream(self, input: BoxStream<'static, Answer<Bytes>>) -> Self {
+    pub(crate) fn input_stream(self, input: BoxStream<'static, ApiResult<Bytes>>) -> Self {
         Self { input: Some(input), ..self }
     }
 
@@ -233,7 +233,7 @@ impl GitCall {
     }
 
     /// Starts the command. It takes no turn, and has no limit on its time.
-    pub(crate) async fn spawn(&mut self) -> Answer<Process> {
+    pub(crate) async fn spawn(&mut self) -> ApiResult<Process> {
         let Git { program, folder, quarantine } = &self.git;
         let mut command = Command::new(program.path().await?);
         command.args(&self.arguments).env_clear();
@@ -261,7 +261,7 @@ impl GitCall {
 
     /// Runs the command. Its failure is no error. `TOO_LARGE` if its time runs out; `AT_CAPACITY` if too many
     /// others run.
-    pub async fn run(mut self) -> Answer<GitOutput> {
+    pub async fn run(mut self) -> ApiResult<GitOutput> {
         let _turn = if self.has_turn { None } else { Some(self.git.program.process_turn().await?) };
         let mut process = self.spawn().await?;
         let stdout = process.child.stdout.take();
@@ -286,12 +286,12 @@ impl GitCall {
     }
 
     /// The output of the command, which must succeed.
-    pub async fn bytes(self) -> Answer<Vec<u8>> {
+    pub async fn bytes(self) -> ApiResult<Vec<u8>> {
         self.run().await?.checked()
     }
 
     /// The same as text, in which invalid UTF-8 is replaced.
-    pub async fn text(self) -> Answer<String> {
+    pub async fn text(self) -> ApiResult<String> {
         Ok(String::from_utf8_lossy(&self.bytes().await?).into_owned())
     }
 
@@ -300,7 +300,7 @@ impl GitCall {
     pub async fn stream(
         self,
         user: &str,
-    ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+    ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
         let turn = self.git.program.fetch_turn(user).await?;
         self.stream_in(turn).await
     }
@@ -308,8 +308,8 @@ impl GitCall {
     /// The same in a turn that the caller has.
     pub(crate) async fn stream_in(
         mut self,
-        turn: Turn,
-    ) -> Answer<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
+        turn: Permit,
+    ) -> ApiResult<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
         let (process, deadline) = (self.spawn().await?, Instant::now() + GIT_PACK_TIME);
         self.git.program.suspects.add(&self.git.folder, Reason::WasServed);
         Ok(stream::try_unfold(

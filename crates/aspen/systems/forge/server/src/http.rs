@@ -23,7 +23,7 @@ use futures_util::TryStreamExt;
 use tokio::time::timeout;
 
 use crate::limits::{GIT_REQUEST_TIME, MAX_GIT_REQUEST_BYTES};
-use crate::{Answer, Forge, GitCall, Person, invalid, not_found, packet, receive, too_large};
+use crate::{ApiResult, Forge, GitCall, Person, invalid, not_found, packet, receive, too_large};
 
 const FETCH: &str = "git-upload-pack";
 const PUSH: &str = "git-receive-pack";
@@ -67,7 +67,7 @@ pub(crate) fn page(forge: Arc<Forge>) -> Web {
     Web::new("/git", routes.with_state(forge)).open_to(Access::Everyone)
 }
 
-pub(crate) fn name(Path((team, name)): &Named) -> Answer<RepoName> {
+pub(crate) fn name(Path((team, name)): &Named) -> ApiResult<RepoName> {
     let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
     name.parse().map_err(|error: aspen_forge::InvalidName| not_found(error.to_string()))
 }
@@ -78,7 +78,7 @@ async fn admit(
     path: &Named,
     headers: &HeaderMap,
     service: &str,
-) -> Answer<(RepoName, Person)> {
+) -> ApiResult<(RepoName, Person)> {
     let (person, name) = (forge.visitor(headers).await?, name(path)?);
     person.ensure(if service == PUSH { Role::Write } else { Role::Read }, &name)?;
     Ok((name, person))
@@ -100,13 +100,13 @@ async fn upload_pack(
     name: &RepoName,
     headers: &HeaderMap,
     more: &[&str],
-) -> Answer<GitCall> {
+) -> ApiResult<GitCall> {
     let call = forge.open(name).await?.git.upload_pack(&[&["--stateless-rpc"], more].concat());
     Ok(if is_version_2(headers) { call.variable("GIT_PROTOCOL", "version=2") } else { call })
 }
 
 /// The body of a request that is read whole: a fetch, or a compressed push.
-async fn whole(headers: &HeaderMap, body: Body) -> Answer<Bytes> {
+async fn whole(headers: &HeaderMap, body: Body) -> ApiResult<Bytes> {
     let large = || {
         too_large(format!(
             "the request is incomplete, or has more than {MAX_GIT_REQUEST_BYTES} bytes"
@@ -129,7 +129,7 @@ async fn whole(headers: &HeaderMap, body: Body) -> Answer<Bytes> {
 }
 
 /// A browser sends a saved password by itself, but no form can send this type.
-fn ensure_type(headers: &HeaderMap, service: &str) -> Answer<()> {
+fn ensure_type(headers: &HeaderMap, service: &str) -> ApiResult<()> {
     let wanted = format!("application/x-{service}-request");
     match headers.get(header::CONTENT_TYPE).is_some_and(|kind| *kind == wanted) {
         true => Ok(()),

@@ -1,6 +1,7 @@
 //! Git LFS at `/git/TEAM/NAME.git/info/lfs`: the batch API and the basic transfer (`docs/api` of git-lfs).
 //!
-//! An object is a blob and a row of its repository. Rights are those of a fetch and of a push.
+//! An object is a blob and a row of its repository. Downloads need the right to fetch, and uploads the right to
+//! push.
 //!
 //! Invariants:
 //! - A row is written only for bytes that have the SHA-256 in its key, and are as durable as a pack.
@@ -30,7 +31,7 @@ use crate::limits::{
     GIT_REQUEST_TIME, MAX_LFS_ADDRESS_BYTES, MAX_LFS_BATCH_BYTES, MAX_LFS_BATCH_OBJECTS,
     MAX_LFS_OBJECT_BYTES,
 };
-use crate::{Answer, Forge, PasswordRefusal, Person, invalid, not_found, rows, too_large};
+use crate::{ApiResult, Forge, PasswordRefusal, Person, invalid, not_found, rows, too_large};
 
 const JSON: &str = "application/vnd.git-lfs+json";
 
@@ -93,7 +94,7 @@ async fn no_locks() -> LfsRefusal {
 }
 
 /// The caller. A refused token is `FORBIDDEN`: after `UNAUTHORIZED`, git-lfs sends it again without end.
-async fn visitor(forge: &Forge, headers: &HeaderMap) -> Answer<Person> {
+async fn visitor(forge: &Forge, headers: &HeaderMap) -> ApiResult<Person> {
     forge.visitor(headers).await.map_err(|error| match error.code {
         ErrorCode::Unauthorized if headers.contains_key(header::AUTHORIZATION) => {
             ApiError::new(ErrorCode::Forbidden, error.message)
@@ -102,14 +103,14 @@ async fn visitor(forge: &Forge, headers: &HeaderMap) -> Answer<Person> {
     })
 }
 
-fn checked_oid(oid: &str) -> Answer<&str> {
+fn checked_oid(oid: &str) -> ApiResult<&str> {
     match HEXLOWER.decode(oid.as_bytes()).is_ok_and(|hash| hash.len() == 32) {
         true => Ok(oid),
         false => Err(invalid("the id of an LFS object is its SHA-256, in 64 hexadecimal digits")),
     }
 }
 
-fn checked_size(bytes: u64) -> Answer<u64> {
+fn checked_size(bytes: u64) -> ApiResult<u64> {
     match bytes <= MAX_LFS_OBJECT_BYTES {
         true => Ok(bytes),
         false => {
@@ -122,17 +123,17 @@ fn missing() -> ApiError {
     not_found("the repository lacks the object; run \"git lfs push --all\" in a clone that has it")
 }
 
-fn repo_name(team: &str, name: &str) -> Answer<RepoName> {
+fn repo_name(team: &str, name: &str) -> ApiResult<RepoName> {
     crate::http::name(&Path((team.to_owned(), name.to_owned())))
 }
 
 /// The data of the objects that a repository has.
-async fn find(forge: &Forge, id: RepoId, oids: &[&str]) -> Answer<Vec<Option<Part>>> {
+async fn find(forge: &Forge, id: RepoId, oids: &[&str]) -> ApiResult<Vec<Option<Part>>> {
     let keys: Vec<_> = oids.iter().map(|oid| (id, (*oid).to_owned())).collect();
     rows::values(&forge.site.store, (&rows::LFS_OBJECTS, &keys), None).await
 }
 
-async fn read_batch(headers: &HeaderMap, body: Body) -> Answer<Batch> {
+async fn read_batch(headers: &HeaderMap, body: Body) -> ApiResult<Batch> {
     // A browser sends a saved password by itself, but no form can send this type.
     let kind = headers.get(header::CONTENT_TYPE);
     if !kind.is_some_and(|kind| kind.as_bytes().starts_with(JSON.as_bytes())) {
@@ -189,7 +190,7 @@ async fn batch(
         person.ensure(Role::Write, &name)?;
     }
     let oids =
-        objects.iter().map(|pointer| checked_oid(&pointer.oid)).collect::<Answer<Vec<_>>>()?;
+        objects.iter().map(|pointer| checked_oid(&pointer.oid)).collect::<ApiResult<Vec<_>>>()?;
     let found = find(&forge, forge.repo(&name).await?.content_id, &oids).await?;
     // The answer repeats the address for each object.
     if own.len() > MAX_LFS_ADDRESS_BYTES {

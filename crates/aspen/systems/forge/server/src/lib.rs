@@ -41,6 +41,7 @@ mod rules;
 mod scrub;
 mod seen;
 mod service;
+mod shares;
 mod steps;
 mod tags;
 mod tokens;
@@ -52,7 +53,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_door::WebPart;
 use aspen_forge::{Repo, RepoName};
 use aspen_part::{Part, Site};
@@ -65,13 +66,12 @@ pub use http::PasswordRefusal;
 pub use person::Person;
 pub use preview::Preview;
 pub use rows::{REMOVED, REPOS};
-pub use tokens::{listed_token, listed_tokens};
 
 use crate::edit::Edit;
 use crate::program::Program;
 
 /// The result of what the forge is asked.
-pub type Answer<T> = Result<T, ApiError>;
+pub type ApiResult<T> = Result<T, ApiError>;
 
 /// The forge of a node. Its methods check no rights: ask [`Person::ensure`] first.
 pub struct Forge {
@@ -86,7 +86,8 @@ pub struct Forge {
     locks: Mutex<HashMap<RepoName, Weak<tokio::sync::Mutex<()>>>>,
     /// Held while repositories or tokens are counted and one is added.
     creating: tokio::sync::Mutex<()>,
-    chores: upkeep::Chores,
+    caches: shares::Caches,
+    chores: upkeep::MaintenanceQueue,
     grants: mesh::Grants,
 }
 
@@ -109,7 +110,8 @@ impl Forge {
             cleared: tokio::sync::OnceCell::new(),
             locks: Mutex::default(),
             creating: tokio::sync::Mutex::default(),
-            chores: upkeep::Chores::default(),
+            caches: shares::Caches::new(site.room.clone()),
+            chores: upkeep::MaintenanceQueue::default(),
             grants: mesh::Grants::default(),
         })
     }
@@ -124,15 +126,11 @@ impl Forge {
     /// Brings the cache of a repository up to date, on any member. `NOT_FOUND` if there is no such repository.
     ///
     /// The first call on a node fetches all packs. That continues if the caller gives up.
-    pub async fn open(self: &Arc<Self>, name: &RepoName) -> Answer<OpenRepo> {
+    pub async fn open(self: &Arc<Self>, name: &RepoName) -> ApiResult<OpenRepo> {
         let edit = Edit::begin(self, name, random()).await?;
         let git = edit.sync().await?;
         Ok(OpenRepo { repo: edit.row.repo, git })
     }
-}
-
-fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 fn conflict(text: impl Into<String>) -> ApiError {
@@ -168,15 +166,15 @@ fn file_error(error: io::Error) -> ApiError {
 /// Does work on files, on a thread that may wait.
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Answer<T> {
+) -> ApiResult<T> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|_| unavailable("the node stops"))?.map_err(file_error)
 }
 
 /// Runs work to its end, also if the caller is dropped.
 async fn to_the_end<T: Send + 'static>(
-    work: impl Future<Output = Answer<T>> + Send + 'static,
-) -> Answer<T> {
+    work: impl Future<Output = ApiResult<T>> + Send + 'static,
+) -> ApiResult<T> {
     tokio::spawn(work).await.map_err(|_| unavailable("the node stops"))?
 }
 

@@ -12,10 +12,10 @@ use crate::person::Actor;
 use crate::quarantine::{NewPack, Quarantine};
 use crate::reviews::Loaded;
 use crate::steps::open_patch;
-use crate::{Answer, Cause, Forge, Git, Preview, conflict, depth, file_error, invalid};
+use crate::{ApiResult, Cause, Forge, Git, Preview, conflict, depth, file_error, invalid};
 
 /// What the person who merges has chosen.
-pub(crate) struct How<'r> {
+pub(crate) struct MergeOptions<'r> {
     pub(crate) strategy: Strategy,
     pub(crate) commit: Option<&'r str>,
     pub(crate) message: Option<&'r str>,
@@ -27,8 +27,8 @@ pub(crate) async fn merge(
     edit: &mut Edit,
     actor: &Actor,
     loaded: &mut Loaded,
-    how: &How<'_>,
-) -> Answer<Option<NewPack>> {
+    how: &MergeOptions<'_>,
+) -> ApiResult<Option<NewPack>> {
     let (review, number) = (&loaded.review, loaded.review.summary.number);
     if review.summary.state == State::Merged {
         return Ok(None);
@@ -60,7 +60,7 @@ pub(crate) async fn merge(
             // A folder that one side has moved takes the other side's new files along.
             depth::check(&scratch.git, &[commit], &[]).await?;
             let objects = pack(&forge, (&git, &scratch), commit, [onto, head]).await?;
-            let team = crate::quarantine::team_of(&edit.row.repo.name);
+            let team = crate::shares::team_of(&edit.row.repo.name);
             (commit, Some(objects.store(&forge, Some(&team)).await?))
         }
     };
@@ -86,7 +86,7 @@ pub(crate) async fn merge(
     Ok(pack)
 }
 
-fn message(review: &Review, patch: &Patch, how: &How<'_>) -> Answer<String> {
+fn message(review: &Review, patch: &Patch, how: &MergeOptions<'_>) -> ApiResult<String> {
     let (number, title, text) = (review.summary.number, &review.summary.title, review.text.trim());
     let message = match (how.message, how.strategy) {
         (Some(message), _) => message.to_owned(),
@@ -106,7 +106,7 @@ async fn commit(
     strategy: Strategy,
     merger: &Holder,
     message: String,
-) -> Answer<Oid> {
+) -> ApiResult<Oid> {
     let (onto, head, tree) = (onto.to_string(), head.to_string(), format!("{result}^{{tree}}"));
     let person = merger.person();
     // RFC 2606 reserves the domain.
@@ -134,13 +134,13 @@ async fn commit(
         .oid()
 }
 
-/// Packs and checks the objects that a commit has beyond those of the known commits.
+/// Packs and checks the objects of a commit that the known commits lack.
 async fn pack(
     forge: &Forge,
     (cache, scratch): (&Git, &Quarantine),
     commit: Oid,
     [onto, head]: [Oid; 2],
-) -> Answer<Quarantine> {
+) -> ApiResult<Quarantine> {
     let path = scratch.file("merged");
     let call = scratch.git.call(["pack-objects", "--revs", "--stdout", "--quiet"]);
     let call = call.input(format!("{commit}\n^{onto}\n^{head}\n"));

@@ -21,7 +21,7 @@ use net_node::{NodeId, RpcFailure, RpcSender, RpcStream, Served};
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{GIT_GRANT_TIME, GIT_PACK_TIME, MAX_GIT_GRANTS};
-use crate::{Answer, Forge, Person, invalid, receive, too_large, unavailable};
+use crate::{ApiResult, Forge, Person, invalid, receive, too_large, unavailable};
 
 /// Bytes of a message.
 const PIECE_BYTES: usize = 64 << 10;
@@ -38,7 +38,11 @@ impl Default for Grants {
     }
 }
 
-pub(crate) async fn open(forge: Arc<Forge>, caller: Caller, request: OpenGit) -> Answer<GitOpened> {
+pub(crate) async fn open(
+    forge: Arc<Forge>,
+    caller: Caller,
+    request: OpenGit,
+) -> ApiResult<GitOpened> {
     let Origin::Mesh(client) = caller.origin else {
         return Err(invalid("only nodes of the mesh use aspen:// addresses"));
     };
@@ -46,7 +50,7 @@ pub(crate) async fn open(forge: Arc<Forge>, caller: Caller, request: OpenGit) ->
     if request.is_push {
         person.holder()?;
     }
-    // A member that is cut off from the others must not be the one that answers first.
+    // A member that is cut off from the others must not answer first.
     forge.repo(&request.repo).await?;
     let (allowed, until) =
         ((client.node_id(), request.repo, request.is_push), Instant::now() + GIT_GRANT_TIME);
@@ -55,7 +59,7 @@ pub(crate) async fn open(forge: Arc<Forge>, caller: Caller, request: OpenGit) ->
 }
 
 /// Answers the calls of clients for as long as the result lives.
-pub(crate) fn serve(forge: &Arc<Forge>) -> Answer<Served> {
+pub(crate) fn serve(forge: &Arc<Forge>) -> ApiResult<Served> {
     let (service, forge) = (forge.site.mesh.service(GIT_SERVICE).unlisted(), forge.clone());
     let service = service.duplex(GIT_METHOD, move |context, input, output| {
         let session = timeout(GIT_PACK_TIME, session(forge.clone(), context.peer, input, output));
@@ -77,7 +81,7 @@ async fn session(
     client: NodeId,
     input: RpcStream<Bytes>,
     mut output: RpcSender<Bytes>,
-) -> Answer<()> {
+) -> ApiResult<()> {
     let mut input =
         input.map_err(broken).try_take_while(|piece| future::ok(!piece.is_empty())).boxed();
     let first = timeout(GIT_GRANT_TIME, input.try_next()).await.map_err(broken)??;
@@ -101,8 +105,8 @@ async fn session(
 
 async fn send(
     output: &mut RpcSender<Bytes>,
-    data: impl Stream<Item = Answer<Bytes>>,
-) -> Answer<()> {
+    data: impl Stream<Item = ApiResult<Bytes>>,
+) -> ApiResult<()> {
     let mut data = pin!(data);
     while let Some(mut rest) = data.try_next().await? {
         while !rest.is_empty() {

@@ -4,7 +4,7 @@ use aspen_forge::requests::OpenPatch;
 use aspen_forge::{Branch, InvalidName, RefName, RepoName};
 
 use crate::push::Command;
-use crate::{Answer, invalid};
+use crate::{ApiResult, invalid};
 
 /// Tags of one push that start pipelines. More are an import, which must not release old versions again.
 pub(crate) const TAGS_WITH_PIPELINES: usize = 3;
@@ -20,7 +20,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn read(repo: &RepoName, commands: &[Command], options: &[String]) -> Answer<Self> {
+    pub(crate) fn read(
+        repo: &RepoName,
+        commands: &[Command],
+        options: &[String],
+    ) -> ApiResult<Self> {
         let (mut title, mut text, mut base, mut skips_pipelines) = (None, Vec::new(), None, false);
         for option in options {
             match option.split_once('=') {
@@ -54,7 +58,7 @@ impl Options {
     }
 }
 
-fn only_branch(commands: &[Command]) -> Answer<Branch> {
+fn only_branch(commands: &[Command]) -> ApiResult<Branch> {
     let branch =
         |command: &Command| command.new.and(command.name.parse::<RefName>().ok()?.branch());
     match &commands.iter().filter_map(branch).collect::<Vec<_>>()[..] {

@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 
 use crate::limits::MAX_GIT_REQUEST_BYTES;
-use crate::{Answer, invalid, too_large};
+use crate::{ApiResult, invalid, too_large};
 
 /// Ends a list of packets.
 pub(crate) const FLUSH: &[u8] = b"0000";
@@ -35,12 +35,12 @@ pub(crate) struct Reader<B> {
     bytes: usize,
 }
 
-impl<B: Stream<Item = Answer<Bytes>> + Unpin> Reader<B> {
+impl<B: Stream<Item = ApiResult<Bytes>> + Unpin> Reader<B> {
     pub(crate) fn new(body: B) -> Self {
         Self { body, buffer: BytesMut::new(), bytes: 0 }
     }
 
-    async fn fill(&mut self, bytes: usize) -> Answer<()> {
+    async fn fill(&mut self, bytes: usize) -> ApiResult<()> {
         while self.buffer.len() < bytes {
             let more =
                 self.body.next().await.ok_or_else(|| invalid("the request ends too early"))?;
@@ -50,7 +50,7 @@ impl<B: Stream<Item = Answer<Bytes>> + Unpin> Reader<B> {
     }
 
     /// The data of the next packet without its line end; `None` at a flush.
-    pub(crate) async fn line(&mut self) -> Answer<Option<Bytes>> {
+    pub(crate) async fn line(&mut self) -> ApiResult<Option<Bytes>> {
         self.fill(4).await?;
         let digits = str::from_utf8(&self.buffer[..4]).ok();
         let length = match digits.and_then(|digits| usize::from_str_radix(digits, 16).ok()) {
@@ -72,7 +72,7 @@ impl<B: Stream<Item = Answer<Bytes>> + Unpin> Reader<B> {
     }
 
     /// The next bytes after the packets; `None` at the end.
-    pub(crate) async fn rest(&mut self) -> Answer<Option<Bytes>> {
+    pub(crate) async fn rest(&mut self) -> ApiResult<Option<Bytes>> {
         match self.buffer.is_empty() {
             true => self.body.next().await.transpose(),
             false => Ok(Some(self.buffer.split().freeze())),

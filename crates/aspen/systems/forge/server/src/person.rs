@@ -9,7 +9,7 @@ use aspen_part::TokenPolicy;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 
-use crate::{Answer, Forge, approvals};
+use crate::{ApiResult, Forge, approvals};
 
 /// A caller of the forge.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Person {
     }
 
     /// `FORBIDDEN` unless the person has a role in a repository; `UNAUTHORIZED` for a visitor.
-    pub fn ensure(&self, role: Role, repo: &RepoName) -> Answer<()> {
+    pub fn ensure(&self, role: Role, repo: &RepoName) -> ApiResult<()> {
         if self.may(role, repo) {
             return Ok(());
         }
@@ -58,12 +58,12 @@ impl Person {
     }
 
     /// The person's name. `UNAUTHORIZED` without a token.
-    pub fn holder(&self) -> Answer<&Holder> {
+    pub fn holder(&self) -> ApiResult<&Holder> {
         Ok(self.token()?.0)
     }
 
     /// The name and the ids in the person's token. `UNAUTHORIZED` without a token.
-    pub(crate) fn token(&self) -> Answer<(&Holder, &Credential)> {
+    pub(crate) fn token(&self) -> ApiResult<(&Holder, &Credential)> {
         match self {
             Self::Holder(holder, _, credential, _) => Ok((holder, credential)),
             Self::Administrator | Self::Visitor => {
@@ -86,7 +86,7 @@ impl Person {
     }
 
     /// The person as the author of a change. `UNAUTHORIZED` without a token.
-    pub(crate) fn actor(&self) -> Answer<Actor> {
+    pub(crate) fn actor(&self) -> ApiResult<Actor> {
         Ok(Actor { name: self.holder()?.clone(), may_run_commands: self.may_run_commands() })
     }
 
@@ -102,7 +102,7 @@ impl Person {
 
 impl Forge {
     /// The caller of a request, whose rights the node has checked. `UNAUTHORIZED` if its token is not valid.
-    pub async fn caller(&self, caller: &Caller) -> Answer<Person> {
+    pub async fn caller(&self, caller: &Caller) -> ApiResult<Person> {
         match &caller.token {
             Some(token) => self.holder(caller.origin, token.0.clone()).await,
             None => Ok(Person::Administrator),
@@ -112,7 +112,7 @@ impl Forge {
     /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has
     /// none and the node requires tokens, other machines reach its HTTP port, or a proxy has passed the request
     /// on.
-    pub async fn visitor(&self, headers: &HeaderMap) -> Answer<Person> {
+    pub async fn visitor(&self, headers: &HeaderMap) -> ApiResult<Person> {
         if let Some(token) = Credentials::or_password(headers)?.token() {
             return self.holder(Origin::Door("http"), token.clone()).await;
         }
@@ -127,7 +127,7 @@ impl Forge {
         }
     }
 
-    async fn holder(&self, origin: Origin, token: Bytes) -> Answer<Person> {
+    async fn holder(&self, origin: Origin, token: Bytes) -> ApiResult<Person> {
         let verified = (self.site.check_token)(origin, token).await?;
         let holder =
             verified.holder.parse().map_err(|_| unauthorized("the token has no valid name"))?;

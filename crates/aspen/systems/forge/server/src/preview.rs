@@ -7,7 +7,7 @@ use aspen_forge::requests::{GetPatchDiff, PatchDiff, Remark};
 use aspen_forge::{Merged, Oid, Patch, RepoName, Review, ReviewKind, visible};
 
 use crate::quarantine::Quarantine;
-use crate::{Answer, Diff, FileDiff, Forge, Git, GitOutput, OpenRepo, conflict, invalid};
+use crate::{ApiResult, Diff, FileDiff, Forge, Git, GitOutput, OpenRepo, conflict, invalid};
 
 /// A merge that is stored nowhere. Its change is the diff from `onto` to `result`.
 pub struct Preview {
@@ -37,7 +37,7 @@ impl Preview {
 
 impl Forge {
     /// Merges two commits of a cache. `None` if their histories are unrelated.
-    pub async fn preview(&self, cache: &Git, onto: Oid, head: Oid) -> Answer<Option<Preview>> {
+    pub async fn preview(&self, cache: &Git, onto: Oid, head: Oid) -> ApiResult<Option<Preview>> {
         let forks = cache.merge_bases(onto, head).await?;
         match forks[..] {
             [] => return Ok(None),
@@ -69,7 +69,7 @@ impl Forge {
 
     /// What a patch would change in its base now, or what its merge has changed. `None` if the base is gone or
     /// unrelated.
-    pub async fn preview_patch(&self, cache: &Git, patch: &Patch) -> Answer<Option<Preview>> {
+    pub async fn preview_patch(&self, cache: &Git, patch: &Patch) -> ApiResult<Option<Preview>> {
         if let Some(Merged { onto, commit, .. }) = patch.merged {
             return Ok(Some(Preview::of_commit(cache, onto, commit, Vec::new())));
         }
@@ -84,13 +84,16 @@ impl Forge {
         self: &Arc<Self>,
         name: &RepoName,
         number: u64,
-    ) -> Answer<(Review, Patch, OpenRepo)> {
+    ) -> ApiResult<(Review, Patch, OpenRepo)> {
         let review = self.review(&self.repo(name).await?, ReviewKind::Patch, number).await?;
         let patch = review.summary.patch.clone().ok_or_else(|| invalid("that is no patch"))?;
         Ok((review, patch, self.open(name).await?))
     }
 
-    pub(crate) async fn patch_diff(self: &Arc<Self>, request: &GetPatchDiff) -> Answer<PatchDiff> {
+    pub(crate) async fn patch_diff(
+        self: &Arc<Self>,
+        request: &GetPatchDiff,
+    ) -> ApiResult<PatchDiff> {
         let (_, patch, open) = self.patch_in_cache(&request.repo, request.number).await?;
         let unrelated = || conflict(crate::rules::unrelated(request.number, &patch));
         let preview = self.preview_patch(&open.git, &patch).await?.ok_or_else(unrelated)?;
@@ -102,7 +105,7 @@ impl Forge {
     }
 }
 
-/// The warnings of all files. The last one counts those that find no room.
+/// The warnings of all files. The last warning counts the warnings that do not fit.
 fn warnings(diff: &Diff) -> Vec<Remark> {
     let warning = |file: &FileDiff<'_>| {
         // A long name must not push the warning out of the remark.

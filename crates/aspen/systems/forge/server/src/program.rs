@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::Answer;
+use crate::ApiResult;
 use crate::limits::{
     GIT_QUEUE_TIME, MAX_GIT_PROCESSES, MAX_GIT_TRANSFERS, MAX_GIT_TRANSFERS_OF_PERSON,
 };
@@ -22,7 +22,7 @@ use crate::scrub::Suspects;
 const OLDEST: (u32, u32) = (2, 38);
 
 /// The right to run one process, fetch or push.
-pub(crate) struct Turn {
+pub(crate) struct Permit {
     _of_node: OwnedSemaphorePermit,
     _of_user: Option<OwnedSemaphorePermit>,
 }
@@ -30,13 +30,13 @@ pub(crate) struct Turn {
 /// The installed `git`, and the limit of its processes.
 pub(crate) struct Program {
     path: OnceCell<PathBuf>,
-    processes: Turns,
-    fetches: Turns,
-    pushes: Turns,
+    processes: Permits,
+    fetches: Permits,
+    pushes: Permits,
     pub(crate) suspects: Suspects,
 }
 
-struct Turns {
+struct Permits {
     free: Arc<Semaphore>,
     /// The share of each user who has a turn or waits for one. So slow clients of one person stop no other
     /// person.
@@ -45,14 +45,14 @@ struct Turns {
     refused: AtomicU64,
 }
 
-impl Turns {
+impl Permits {
     fn new(count: usize) -> Self {
         let (free, shares) = (Arc::new(Semaphore::new(count)), Mutex::default());
         Self { free, shares, given: AtomicU64::new(0), refused: AtomicU64::new(0) }
     }
 
     /// Waits for a turn. `AT_CAPACITY` if none comes in time.
-    async fn take(&self, user: Option<&str>) -> Answer<Turn> {
+    async fn take(&self, user: Option<&str>) -> ApiResult<Permit> {
         let share = user.map(|user| {
             crate::shared(&self.shares, user.to_owned(), || {
                 Semaphore::new(MAX_GIT_TRANSFERS_OF_PERSON)
@@ -63,7 +63,7 @@ impl Turns {
                 Some(share) => Some(share.acquire_owned().await.ok()?),
                 None => None,
             };
-            Some(Turn { _of_user, _of_node: self.free.clone().acquire_owned().await.ok()? })
+            Some(Permit { _of_user, _of_node: self.free.clone().acquire_owned().await.ok()? })
         };
         let turn = timeout(GIT_QUEUE_TIME, waiting).await.ok().flatten();
         if turn.is_some() { &self.given } else { &self.refused }.fetch_add(1, Ordering::Relaxed);
@@ -79,29 +79,29 @@ impl Default for Program {
     fn default() -> Self {
         Self {
             path: OnceCell::new(),
-            processes: Turns::new(MAX_GIT_PROCESSES),
-            fetches: Turns::new(MAX_GIT_TRANSFERS),
-            pushes: Turns::new(MAX_GIT_TRANSFERS),
+            processes: Permits::new(MAX_GIT_PROCESSES),
+            fetches: Permits::new(MAX_GIT_TRANSFERS),
+            pushes: Permits::new(MAX_GIT_TRANSFERS),
             suspects: Suspects::default(),
         }
     }
 }
 
 impl Program {
-    /// Where git is. `FEATURE_DISABLED` until one is installed that is new enough.
-    pub(crate) async fn path(&self) -> Answer<&PathBuf> {
+    /// The path of the git program. `FEATURE_DISABLED` until one is installed that is new enough.
+    pub(crate) async fn path(&self) -> ApiResult<&PathBuf> {
         self.path.get_or_try_init(find).await
     }
 
-    pub(crate) async fn process_turn(&self) -> Answer<Turn> {
+    pub(crate) async fn process_turn(&self) -> ApiResult<Permit> {
         self.processes.take(None).await
     }
 
-    pub(crate) async fn fetch_turn(&self, user: &str) -> Answer<Turn> {
+    pub(crate) async fn fetch_turn(&self, user: &str) -> ApiResult<Permit> {
         self.fetches.take(Some(user)).await
     }
 
-    pub(crate) async fn push_turn(&self, user: &str) -> Answer<Turn> {
+    pub(crate) async fn push_turn(&self, user: &str) -> ApiResult<Permit> {
         self.pushes.take(Some(user)).await
     }
 
@@ -109,7 +109,7 @@ impl Program {
         net_metrics::collector("aspen_git", move |families| {
             let all =
                 [("command", &self.processes), ("fetch", &self.fetches), ("push", &self.pushes)];
-            let rows = |count: fn(&Turns) -> &AtomicU64| {
+            let rows = |count: fn(&Permits) -> &AtomicU64| {
                 all.map(|(kind, turns)| (kind, count(turns).load(Ordering::Relaxed)))
             };
             let (begun, refused) = (rows(|turns| &turns.given), rows(|turns| &turns.refused));
@@ -126,7 +126,7 @@ impl Program {
     }
 }
 
-async fn find() -> Answer<PathBuf> {
+async fn find() -> ApiResult<PathBuf> {
     let missing = |found: &str| {
         let (major, minor) = OLDEST;
         let text = format!(

@@ -12,7 +12,7 @@ use aspen_forge::requests::OpenPatch;
 use aspen_forge::{Branch, FoldedRefs, InvalidName, Oid, RefName, RepoId, RepoName, ReviewKind};
 
 use crate::amend::{Amendment, Editor};
-use crate::edit::{Edit, overtaken};
+use crate::edit::{Edit, too_many_conflicts};
 use crate::limits::{MAX_EDIT_ATTEMPTS, MAX_REFS, MAX_REFS_PER_TRANSACTION};
 use crate::options::{Options, TAGS_WITH_PIPELINES};
 use crate::person::Actor;
@@ -20,7 +20,7 @@ use crate::quarantine::{NewPack, Quarantine};
 use crate::reviews::Loaded;
 use crate::rows::RefRow;
 use crate::{
-    Answer, Cause, Forge, Git, PIPELINE_FILE, conflict, depth, invalid, random, tags, too_large,
+    ApiResult, Cause, Forge, Git, PIPELINE_FILE, conflict, depth, invalid, random, tags, too_large,
 };
 
 /// The refs that clients push.
@@ -110,7 +110,7 @@ impl Report {
     }
 }
 
-async fn tips(git: &Git, commands: &[Command]) -> Answer<Vec<Tip>> {
+async fn tips(git: &Git, commands: &[Command]) -> ApiResult<Vec<Tip>> {
     let questions = |oid: Oid| {
         [
             oid.to_string(),
@@ -171,7 +171,7 @@ impl Push {
         options: &[String],
         objects: Option<Quarantine>,
         report: &mut Report,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let options = Options::read(&self.repo, commands, options)?;
         if commands.iter().map(|command| &command.name).collect::<BTreeSet<_>>().len()
             < commands.len()
@@ -196,7 +196,7 @@ impl Push {
     }
 
     /// The new object of each command. The check of their folders takes long, so it needs no lock.
-    async fn checked_tips(&self, commands: &[Command], objects: &Objects) -> Answer<Vec<Tip>> {
+    async fn checked_tips(&self, commands: &[Command], objects: &Objects) -> ApiResult<Vec<Tip>> {
         let git = match objects.git() {
             Some(git) => git.clone(),
             None => self.forge.open(&self.repo).await?.git,
@@ -214,7 +214,7 @@ impl Push {
         commands: &[Command],
         options: &Options,
         objects: &mut Objects,
-    ) -> Answer<Report> {
+    ) -> ApiResult<Report> {
         let (nonce, tips) = (random(), self.checked_tips(commands, objects).await?);
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(&self.forge, &self.repo, nonce).await?;
@@ -239,7 +239,7 @@ impl Push {
                 return Ok(report);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 
     /// Adds the commands that are allowed to an edit, with their patches and events.
@@ -249,7 +249,7 @@ impl Push {
         commands: &[Command],
         tips: &[Tip],
         options: &Options,
-    ) -> Answer<Report> {
+    ) -> ApiResult<Report> {
         let (mut report, mut changed, patch) =
             (Report::default(), Vec::new(), options.patch.as_ref());
         let had_branches = edit.refs.keys().any(|name| name.starts_with("refs/heads/"));
@@ -423,7 +423,7 @@ impl Push {
         edit: &mut Edit,
         loaded: &mut Loaded,
         wanted: Option<&OpenPatch>,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         if let Some(OpenPatch { title, text, base, .. }) = wanted {
             let text = Some(text.as_str()).filter(|text| !text.is_empty());
             let new = Amendment { title: Some(title), text, base: base.as_ref() };
@@ -446,7 +446,7 @@ impl Push {
         (open, wanted): (Option<u64>, Option<&OpenPatch>),
         tip: &Tip,
         report: &mut Report,
-    ) -> Answer<bool> {
+    ) -> ApiResult<bool> {
         let (verb, summary) = match (open, wanted, tip.commit) {
             (Some(number), wanted, head) => {
                 let mut loaded = edit.load(ReviewKind::Patch, number).await?;

@@ -1,6 +1,6 @@
 //! Objects that the cluster does not have yet.
 //!
-//! A quarantine is a folder of objects that also sees those of a cache. It disappears when it is dropped.
+//! A quarantine is a folder of objects that also sees the objects of a cache. It disappears when it is dropped.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
-use aspen_forge::RepoName;
 use net_blobs::{BlobError, KeepOptions, Part};
-use net_disk::DiskUsage;
+use net_disk::{Account, DiskUsage};
 use tempfile::TempDir;
 
 use crate::limits::{MAX_PUSH_BYTES, PACK_CHECK_BYTES_PER_SECOND, PACK_CHECK_TIME};
 use crate::rows::{BLOB_NAME, PackRow};
-use crate::{Answer, Forge, Git, file_error, invalid, on_disk, unavailable};
+use crate::{ApiResult, Forge, Git, file_error, invalid, on_disk, unavailable};
 
 /// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless
 /// faults that old versions of git left in many histories.
@@ -30,6 +29,8 @@ pub(crate) struct Quarantine {
     folder: TempDir,
     /// Writes objects here, and reads them here and in the cache.
     pub(crate) git: Git,
+    /// Counts a pushed pack for the team that sends it.
+    pub(crate) account: Option<Account>,
 }
 
 /// A pack that the cluster has as a blob, and whose row is not written yet.
@@ -41,12 +42,11 @@ pub(crate) struct NewPack {
 
 /// Bytes that the forge may write to the disk of a path. It leaves the store enough to accept writes.
 fn room(path: &Path) -> io::Result<u64> {
-    let disk = DiskUsage::of(path)?;
-    Ok(disk.available_bytes.saturating_sub(3 * disk.low_bytes()))
+    Ok(DiskUsage::of(path)?.spare_bytes())
 }
 
 /// `StorageFull` unless the forge may write so many bytes.
-pub(crate) fn ensure_room(path: &Path, bytes: u64) -> io::Result<()> {
+pub(crate) fn check_disk_space(path: &Path, bytes: u64) -> io::Result<()> {
     if bytes <= room(path)? { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
 }
 
@@ -58,13 +58,8 @@ fn blob_error(error: BlobsError) -> ApiError {
     }
 }
 
-/// The team that the forge's own packs count for. One token may create many repositories of a group.
-pub(crate) fn team_of(repo: &RepoName) -> String {
-    format!("repositories of {}", repo.as_str().split('/').next().unwrap_or_default())
-}
-
 impl Quarantine {
-    pub(crate) async fn new(forge: &Forge, cache: &Git) -> Answer<Self> {
+    pub(crate) async fn new(forge: &Forge, cache: &Git) -> ApiResult<Self> {
         let (temporary, objects) = (forge.temporary().await?, cache.folder.join("objects"));
         let folder = on_disk(move || {
             fs::create_dir_all(&temporary)?;
@@ -77,7 +72,7 @@ impl Quarantine {
         })
         .await?;
         let git = Git { quarantine: Some(folder.path().to_owned()), ..cache.clone() };
-        Ok(Self { folder, git })
+        Ok(Self { folder, git, account: None })
     }
 
     /// The place for a file that git ignores.
@@ -86,9 +81,9 @@ impl Quarantine {
     }
 
     /// Adds the objects of a pack that the cluster has.
-    pub(crate) async fn fetch(&self, forge: &Forge, pack: PackRow) -> Answer<()> {
+    pub(crate) async fn fetch(&self, forge: &Forge, pack: PackRow) -> ApiResult<()> {
         let path = self.file("fetched");
-        ensure_room(self.folder.path(), pack.bytes.saturating_mul(2)).map_err(file_error)?;
+        check_disk_space(self.folder.path(), pack.bytes.saturating_mul(2)).map_err(file_error)?;
         let file = File::create(&path).map_err(file_error)?;
         forge.site.blobs.get(pack.blob, file).await.map_err(|error| {
             unavailable(format!(
@@ -101,7 +96,7 @@ impl Quarantine {
     }
 
     /// Checks a new pack and adds its objects. `INVALID_REQUEST` if git rejects it.
-    pub(crate) async fn check(&self, pack: &Path) -> Answer<()> {
+    pub(crate) async fn check(&self, pack: &Path) -> ApiResult<()> {
         let file = File::open(pack).map_err(file_error)?;
         let seconds = file.metadata().map_err(file_error)?.len() / PACK_CHECK_BYTES_PER_SECOND;
         let room = room(pack).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
@@ -117,7 +112,7 @@ impl Quarantine {
 
     /// Stores the pack that was checked, as git has completed it: with the bases of all its deltas. Whether git
     /// can complete the client's pack depends on the cache, so another node might fail to.
-    pub(crate) async fn store(self, forge: &Forge, team: Option<&str>) -> Answer<NewPack> {
+    pub(crate) async fn store(self, forge: &Forge, team: Option<&str>) -> ApiResult<NewPack> {
         let index = self.indexes().map_err(file_error)?.pop();
         let pack =
             index.ok_or_else(|| unavailable("git has written no pack"))?.with_extension("pack");
@@ -152,8 +147,8 @@ pub(crate) fn indexes(objects: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Forge {
-    /// The folder for temporary files. Those of an earlier process are gone.
-    pub(crate) async fn temporary(&self) -> Answer<PathBuf> {
+    /// The folder for temporary files. The files of an earlier process are gone.
+    pub(crate) async fn temporary(&self) -> ApiResult<PathBuf> {
         let folder = self.folder.join("tmp");
         let clear = || {
             let folder = folder.clone();
@@ -167,17 +162,17 @@ impl Forge {
         &self,
         pack: &Path,
         team: Option<&str>,
-    ) -> Answer<(PackRow, Hold)> {
+    ) -> ApiResult<(PackRow, Hold)> {
         let (data, hold) = self.store_blob(File::open(pack).map_err(file_error)?, team).await?;
         Ok((PackRow { blob: data.hash, bytes: data.bytes }, hold))
     }
 
-    /// Stores a blob on three members, or at least on a majority of those that should have it.
+    /// Stores a blob on three members, or at least on a majority of the members that should have it.
     pub(crate) async fn store_blob(
         &self,
         input: impl io::Read + Send + 'static,
         team: Option<&str>,
-    ) -> Answer<(Part, Hold)> {
+    ) -> ApiResult<(Part, Hold)> {
         let options = KeepOptions::named(BLOB_NAME);
         let (stored, hold) = RowBlobs::of_site(&self.site)
             .for_team(team)

@@ -14,10 +14,11 @@ use tokio::time::timeout;
 use crate::edit::Edit;
 use crate::limits::{GIT_PACK_TIME, MAX_PUSH_BYTES};
 use crate::packet::{self, FLUSH, Reader};
-use crate::program::Turn;
+use crate::program::Permit;
 use crate::push::{Command, Push, Report};
-use crate::quarantine::{Quarantine, ensure_room};
-use crate::{Answer, Forge, Person, file_error, invalid, random, too_large, unavailable};
+use crate::quarantine::{Quarantine, check_disk_space};
+use crate::shares;
+use crate::{ApiResult, Forge, Person, file_error, invalid, random, too_large, unavailable};
 
 const CAPABILITIES: &str = "report-status delete-refs side-band-64k quiet atomic ofs-delta push-options object-format=sha1 agent=aspen";
 /// Stands for a ref that does not exist.
@@ -30,7 +31,7 @@ const ROOM_STEP: u64 = 4 << 20;
 const EMPTY_PACK: u64 = 32;
 
 /// The refs that a push may change, and what the node can do.
-pub(crate) async fn advertise(forge: &Arc<Forge>, name: &RepoName) -> Answer<Vec<u8>> {
+pub(crate) async fn advertise(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<Vec<u8>> {
     let mut edit = Edit::begin(forge, name, random()).await?;
     edit.load_refs().await?;
     // `git push --mirror` would try to delete the refs of patches.
@@ -56,7 +57,9 @@ impl Head {
         self.capabilities.iter().any(|own| own == capability)
     }
 
-    async fn read(reader: &mut Reader<impl Stream<Item = Answer<Bytes>> + Unpin>) -> Answer<Self> {
+    async fn read(
+        reader: &mut Reader<impl Stream<Item = ApiResult<Bytes>> + Unpin>,
+    ) -> ApiResult<Self> {
         let mut head = Self::default();
         while let Some(line) = reader.line().await? {
             let line = str::from_utf8(&line).map_err(|_| invalid("names of refs must be UTF-8"))?;
@@ -97,11 +100,12 @@ fn command(line: &str) -> Option<Command> {
 /// Writes the pack of a push into a quarantine. Returns nothing if it has no objects.
 async fn spool(
     forge: &Arc<Forge>,
-    name: &RepoName,
-    reader: &mut Reader<impl Stream<Item = Answer<Bytes>> + Unpin>,
-) -> Answer<(aspen_forge::RepoId, Option<Quarantine>)> {
+    (name, team): (&RepoName, Option<&str>),
+    reader: &mut Reader<impl Stream<Item = ApiResult<Bytes>> + Unpin>,
+) -> ApiResult<(aspen_forge::RepoId, Option<Quarantine>)> {
     let open = forge.open(name).await?;
-    let objects = Quarantine::new(forge, &open.git).await?;
+    let mut objects = Quarantine::new(forge, &open.git).await?;
+    objects.account = team.map(|team| forge.site.room.account(team));
     let path = objects.file(Push::PACK);
     let mut file = tokio::fs::File::create(&path).await.map_err(file_error)?;
     let (mut bytes, mut checked) = (0, EMPTY_PACK);
@@ -113,7 +117,12 @@ async fn spool(
         if bytes > checked {
             checked = bytes + ROOM_STEP;
             // Git writes the pack once more.
-            ensure_room(&path, checked).map_err(file_error)?;
+            check_disk_space(&path, checked).map_err(file_error)?;
+            objects
+                .account
+                .as_mut()
+                .map(|account| shares::grow(account, bytes).map(drop))
+                .transpose()?;
         }
         file.write_all(&piece).await.map_err(file_error)?;
     }
@@ -153,9 +162,9 @@ fn encode(report: &Report, names: &[String], (wants_status, has_bands): (bool, b
 pub(crate) async fn receive(
     forge: Arc<Forge>,
     (repo, person, pages): (RepoName, Person, Option<String>),
-    body: impl Stream<Item = Answer<Bytes>> + Unpin,
-    turn: Turn,
-) -> Answer<impl Stream<Item = Answer<Bytes>> + Send + 'static> {
+    body: impl Stream<Item = ApiResult<Bytes>> + Unpin,
+    turn: Permit,
+) -> ApiResult<impl Stream<Item = ApiResult<Bytes>> + Send + 'static> {
     let (actor, is_admin) = (person.actor()?, person.may(Role::Admin, &repo));
     let (team, mut reader) = (person.team().map(str::to_owned), Reader::new(body));
     let arrived = timeout(GIT_PACK_TIME, async {
@@ -164,10 +173,10 @@ pub(crate) async fn receive(
         if head.commands.iter().all(|command| command.new.is_none()) {
             return Ok((head, forge.repo(&repo).await.map(|repo| (repo.content_id, None))));
         }
-        let spooled = spool(&forge, &repo, &mut reader).await;
+        let spooled = spool(&forge, (&repo, team.as_deref()), &mut reader).await;
         // Git reads the reason for a refusal only after it has sent everything.
         while spooled.is_err() && reader.rest().await.is_ok_and(|rest| rest.is_some()) {}
-        Answer::Ok((head, spooled))
+        ApiResult::Ok((head, spooled))
     });
     let late = |_| too_large("the push took more than an hour; push older commits first");
     let (head, spooled) = arrived.await.map_err(late)??;
@@ -191,7 +200,7 @@ pub(crate) async fn receive(
 }
 
 /// The report when it is ready. Until then, empty packets for a client with side bands.
-fn keep_alive(report: JoinHandle<Bytes>, has_bands: bool) -> impl Stream<Item = Answer<Bytes>> {
+fn keep_alive(report: JoinHandle<Bytes>, has_bands: bool) -> impl Stream<Item = ApiResult<Bytes>> {
     stream::unfold(Some(report), move |report| async move {
         let mut report = report?;
         loop {
@@ -213,7 +222,7 @@ mod tests {
     use super::*;
 
     /// The head of a request that arrives in pieces of three bytes, and the bytes after it.
-    async fn read(request: &[u8]) -> Answer<(Head, Vec<u8>)> {
+    async fn read(request: &[u8]) -> ApiResult<(Head, Vec<u8>)> {
         let pieces = request.chunks(3).map(|piece| Ok(Bytes::copy_from_slice(piece)));
         let (mut reader, mut rest) = (Reader::new(stream::iter(pieces)), Vec::new());
         let head = Head::read(&mut reader).await?;

@@ -9,20 +9,20 @@ use aspen_forge::{FoldedRefs, RefName, Repo, RepoId, RepoName, RepoSettings, Rol
 use aspen_table::Txn;
 use tokio::time::Instant;
 
-use crate::edit::{Edit, overtaken, patiently};
+use crate::edit::{Edit, retry, too_many_conflicts};
 use crate::limits::{FORGE_RETRY_TIME, MAX_EDIT_ATTEMPTS};
 use crate::rows::{self, REFS, REMOVED, REPOS, Receipt, RepoRow};
-use crate::{Answer, Forge, Person, conflict, invalid, random, too_large};
+use crate::{ApiResult, Forge, Person, conflict, invalid, random, too_large};
 
 /// Checks a title or a description.
-pub(crate) fn one_line(what: &str, text: &str) -> Answer<()> {
+pub(crate) fn one_line(what: &str, text: &str) -> ApiResult<()> {
     match text.contains(char::is_control) {
         true => Err(invalid(format!("the {what} must be one line without control characters"))),
         false => Ok(()),
     }
 }
 
-fn apply(settings: &mut RepoSettings, new: &NewSettings) -> Answer<()> {
+fn apply(settings: &mut RepoSettings, new: &NewSettings) -> ApiResult<()> {
     if let Some(description) = &new.description {
         one_line("description", description)?;
         settings.description.clone_from(description);
@@ -59,7 +59,7 @@ fn apply(settings: &mut RepoSettings, new: &NewSettings) -> Answer<()> {
 }
 
 /// Refuses a protection that refs of the repository already get around.
-async fn ensure_no_lookalikes(edit: &Edit) -> Answer<()> {
+async fn ensure_no_lookalikes(edit: &Edit) -> ApiResult<()> {
     let scan = || REFS.scan().under(&edit.row.repo.content_id).at(edit.revision());
     let found = rows::all(&edit.forge.site.store, scan).await?;
     let names: BTreeSet<RefName> = found.iter().filter_map(|row| row.key.1.parse().ok()).collect();
@@ -78,16 +78,16 @@ async fn ensure_no_lookalikes(edit: &Edit) -> Answer<()> {
 
 impl Forge {
     /// A repository, without its cache. `NOT_FOUND` if there is none with the name.
-    pub async fn repo(&self, name: &RepoName) -> Answer<Repo> {
+    pub async fn repo(&self, name: &RepoName) -> ApiResult<Repo> {
         Ok(self.row(name, Instant::now() + FORGE_RETRY_TIME).await?.0.repo)
     }
 
     /// One page of the repositories that a person may read. It may be empty and still have a next page.
-    pub async fn repos(&self, person: &Person, list: &ListRepos) -> Answer<RepoList> {
+    pub async fn repos(&self, person: &Person, list: &ListRepos) -> ApiResult<RepoList> {
         let (mut repos, mut after) = (Vec::<Repo>::new(), list.after.clone());
         loop {
             let scan = || REPOS.scan().starting_with(&list.prefix).continuing(after.as_ref());
-            let page = patiently(|| scan().page(&self.site.store)).await?;
+            let page = retry(|| scan().page(&self.site.store)).await?;
             after.clone_from(&page.next);
             repos.extend(
                 page.values().map(|row| row.repo).filter(|repo| person.may(Role::Read, &repo.name)),
@@ -106,7 +106,7 @@ impl Forge {
         name: &RepoName,
         new: &NewSettings,
         nonce: u64,
-    ) -> Answer<Repo> {
+    ) -> ApiResult<Repo> {
         self.program.path().await?;
         let mut settings = RepoSettings::default();
         apply(&mut settings, new)?;
@@ -145,7 +145,7 @@ impl Forge {
         name: &RepoName,
         new: &NewSettings,
         nonce: u64,
-    ) -> Answer<Repo> {
+    ) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, nonce).await?;
             if edit.receipt().is_some() {
@@ -161,11 +161,11 @@ impl Forge {
                 return Ok(repo);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 
     /// Gives a repository new, empty content. The leader deletes the rows of the old content afterwards.
-    pub(crate) async fn clear(self: &Arc<Self>, name: &RepoName, nonce: u64) -> Answer<Repo> {
+    pub(crate) async fn clear(self: &Arc<Self>, name: &RepoName, nonce: u64) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, nonce).await?;
             if edit.receipt().is_some() {
@@ -184,11 +184,11 @@ impl Forge {
                 return Ok(repo);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 
     /// Ends a repository at once. The leader deletes its other rows afterwards (`upkeep.rs`).
-    pub(crate) async fn remove(self: &Arc<Self>, name: &RepoName) -> Answer<Repo> {
+    pub(crate) async fn remove(self: &Arc<Self>, name: &RepoName) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, name, random()).await?;
             let repo = edit.row.repo.clone();
@@ -198,6 +198,6 @@ impl Forge {
                 return Ok(repo);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 }

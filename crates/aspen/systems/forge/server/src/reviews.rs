@@ -10,12 +10,12 @@ use aspen_forge::{Action, Repo, Review, ReviewKind, Role, Summary};
 use aspen_table::Hex;
 
 use crate::amend::{Amendment, Editor};
-use crate::edit::{Edit, overtaken, patiently};
+use crate::edit::{Edit, retry, too_many_conflicts};
 use crate::limits::{MAX_EDIT_ATTEMPTS, MAX_LISTED_ROWS};
 use crate::person::Actor;
 use crate::rows::CHANGES;
 use crate::steps::checked_title;
-use crate::{Answer, Cause, Forge, Person, merge, not_found, rows};
+use crate::{ApiResult, Cause, Forge, Person, merge, not_found, rows};
 
 /// A review that is being changed.
 pub(crate) struct Loaded {
@@ -30,7 +30,7 @@ impl Forge {
         repo: &Repo,
         (kind, number): (ReviewKind, u64),
         revision: Option<Revision>,
-    ) -> Answer<Loaded> {
+    ) -> ApiResult<Loaded> {
         let id = repo.id;
         let scan = || CHANGES.scan().under(&(id, Hex(number))).at(revision);
         let rows = rows::all(&self.site.store, scan).await?;
@@ -54,19 +54,19 @@ impl Forge {
     }
 
     /// A review with its timeline. `NOT_FOUND` if there is none of the kind with the number.
-    pub async fn review(&self, repo: &Repo, kind: ReviewKind, number: u64) -> Answer<Review> {
+    pub async fn review(&self, repo: &Repo, kind: ReviewKind, number: u64) -> ApiResult<Review> {
         Ok(self.load(repo, (kind, number), None).await?.review)
     }
 
     /// One page of a repository's reviews. It may be empty and still have a next page.
-    pub async fn reviews(&self, repo: &Repo, list: &ListReviews) -> Answer<ReviewList> {
+    pub async fn reviews(&self, repo: &Repo, list: &ListReviews) -> ApiResult<ReviewList> {
         let (table, mut next) =
             (rows::summaries(list.kind), list.before.map(|of| (repo.id, Hex(of))));
         let limit = (list.limit as usize).clamp(1, MAX_FORGE_PAGE);
         let (mut reviews, mut read) = (Vec::new(), 0);
         loop {
             let scan = || table.scan().under(&repo.id).descending().continuing(next.as_ref());
-            let page = patiently(|| scan().page(&self.site.store)).await?;
+            let page = retry(|| scan().page(&self.site.store)).await?;
             next = page.next;
             for mut summary in page.values() {
                 let is_wanted = list.state.is_none_or(|state| state == summary.state);
@@ -90,7 +90,7 @@ impl Forge {
         actor: &Actor,
         OpenIssue { repo, title, text }: &OpenIssue,
         nonce: u64,
-    ) -> Answer<Summary> {
+    ) -> ApiResult<Summary> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, repo, nonce).await?;
             if let Some(number) = edit.receipt() {
@@ -102,7 +102,7 @@ impl Forge {
                 return Ok(summary);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 
     pub(crate) async fn open_patch(
@@ -110,7 +110,7 @@ impl Forge {
         actor: &Actor,
         request: &OpenPatch,
         nonce: u64,
-    ) -> Answer<Summary> {
+    ) -> ApiResult<Summary> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
             let mut edit = Edit::begin(self, &request.repo, nonce).await?;
             if let Some(number) = edit.receipt() {
@@ -125,7 +125,7 @@ impl Forge {
                 return Ok(summary);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 
     pub(crate) async fn change_review(
@@ -133,7 +133,7 @@ impl Forge {
         person: &Person,
         request: &ChangeReview,
         nonce: u64,
-    ) -> Answer<Summary> {
+    ) -> ApiResult<Summary> {
         let (actor, credential) = (&person.actor()?, person.token()?.1);
         let editor = Editor { actor, is_admin: person.may(Role::Admin, &request.repo) };
         for _ in 0..MAX_EDIT_ATTEMPTS {
@@ -172,7 +172,7 @@ impl Forge {
                     edit.edit_comment(editor, &mut loaded, *comment, text.as_deref()).await?;
                 }
                 Step::Merge { strategy, commit, message, should_delete_branch } => {
-                    let how = merge::How {
+                    let how = merge::MergeOptions {
                         strategy: *strategy,
                         commit: commit.as_deref(),
                         message: message.as_deref(),
@@ -185,6 +185,6 @@ impl Forge {
                 return Ok(loaded.review.summary);
             }
         }
-        Err(overtaken())
+        Err(too_many_conflicts())
     }
 }

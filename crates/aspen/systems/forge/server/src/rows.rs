@@ -2,40 +2,62 @@
 //! reviews under the id of the repository.
 
 use aspen_api::kv::{BatchRead, Consistency};
-use aspen_api::{KeyValueStore, Revision, record};
+use aspen_api::{KeyValueStore, Revision, Scope, record};
 use aspen_auth::{TokenId, revocation_key};
 use aspen_forge::requests::ListedToken;
 use aspen_forge::{Branch, NEWS, Oid, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary};
 use aspen_part::AnyStore;
-use aspen_table::{AnyTable, Hex, Row, RowKey, Scan, Table};
+use aspen_table::{AnyTable, Column, Hex, Row, RowKey, Scan, Table};
 use net_blobs::{BlobHash, Part};
 
-use crate::edit::patiently;
+use crate::edit::retry;
 use crate::limits::REMEMBERED_EDITS;
 use crate::person::Actor;
-use crate::{Answer, EVENTS};
+use crate::{ApiResult, EVENTS};
 
 /// The name that keeps the blobs of packs and of LFS objects.
 pub(crate) const BLOB_NAME: &str = "git";
 
 /// The repositories.
-pub const REPOS: Table<RepoName, RepoRow> = Table::new("repos", "forge:repo/{}");
+pub const REPOS: Table<RepoName, RepoRow> =
+    Table::<RepoName, RepoRow>::new("repos", "forge:repo/{}")
+        .columns(&[
+            Column::text("name", |name, _| name.to_string()),
+            Column::text("id", |_, row| row.repo.id.to_string()),
+            Column::text("content_id", |_, row| row.repo.content_id.to_string()),
+            Column::text("description", |_, row| row.repo.settings.description.clone()),
+            Column::text("default_branch", |_, row| row.repo.settings.default_branch.to_string()),
+            Column::number("bytes", |_, row| row.repo.bytes),
+            Column::number("open_issues", |_, row| row.repo.open_issues),
+            Column::number("open_patches", |_, row| row.repo.open_patches),
+            Column::date("created_ms", |_, row| Some(row.repo.created_ms)),
+            Column::date("pushed_ms", |_, row| row.repo.pushed_ms),
+        ])
+        .readers(Scope::Repos, |name, _| name.as_str());
 /// The ids of removed repositories and contents whose rows are not deleted yet.
 pub const REMOVED: Table<RepoId, RepoName> = Table::new("removed_repos", "forge:removed/{}");
-/// By sequence number. The objects of a pack may refer to those of earlier packs.
+/// By sequence number. The objects of a pack may refer to objects of earlier packs.
 pub(crate) const PACKS: Table<(RepoId, Hex), PackRow> =
     Table::new("packs", "forge:pack/{}/{}").blobs(BLOB_NAME, |pack: &PackRow| vec![pack.blob.0]);
 /// By SHA-256.
 pub(crate) const LFS_OBJECTS: Table<(RepoId, String), Part> =
     Table::new("lfs_objects", "forge:lfs/{}/{}").blobs(BLOB_NAME, |data: &Part| vec![data.hash.0]);
-pub(crate) const REFS: Table<(RepoId, String), RefRow> = Table::new("refs", "forge:ref/{}/{}");
+pub(crate) const REFS: Table<(RepoId, String), RefRow> =
+    Table::<(RepoId, String), RefRow>::new("refs", "forge:ref/{}/{}").columns(&[
+        Column::text("content_id", |(id, _), _| id.to_string()),
+        Column::text("name", |(_, name), _| name.clone()),
+        Column::text("object", |_, row| row.oid.to_string()),
+        Column::text("pusher", |_, row| row.pusher.name.to_string()),
+    ]);
 /// By the number of the review and the id of the change.
 pub(crate) const CHANGES: Table<(RepoId, Hex, String), SignedChange> =
     Table::new("review_changes", "forge:change/{}/{}/{}");
 /// The fold of each issue's changes, for lists.
-pub(crate) const ISSUES: Summaries = Table::new("issues", "forge:issue/{}/{}");
+pub(crate) const ISSUES: Summaries =
+    Table::new("issues", "forge:issue/{}/{}").columns(REVIEW_COLUMNS);
 /// The same for patches.
-pub(crate) const PATCHES: Summaries = Table::new("patches", "forge:patch/{}/{}");
+pub(crate) const PATCHES: Summaries =
+    Table::new("patches", "forge:patch/{}/{}").columns(REVIEW_COLUMNS);
 pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
     Table::new("open_patches", "forge:open/{}/{}");
 /// The tokens that members have signed for people, by id.
@@ -57,6 +79,18 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[
 ];
 
 type Summaries = Table<(RepoId, Hex), Summary>;
+
+const REVIEW_COLUMNS: &[Column<(RepoId, Hex), Summary>] = &[
+    Column::text("repo_id", |(id, _), _| id.to_string()),
+    Column::number("number", |_, review| review.number),
+    Column::text("state", |_, review| review.state.name().into()),
+    Column::text("title", |_, review| review.title.clone()),
+    Column::text("author", |_, review| review.author.to_string()),
+    Column::optional_text("branch", |_, review| Some(review.patch.as_ref()?.branch.to_string())),
+    Column::number("comments", |_, review| review.comment_count),
+    Column::date("created_ms", |_, review| Some(review.created_ms)),
+    Column::date("updated_ms", |_, review| Some(review.updated_ms)),
+];
 
 record! {
     /// A change of a repository that was committed.
@@ -85,7 +119,7 @@ record! {
     pub struct RefRow {
         /// Its object.
         pub oid: Oid,
-        /// Who has set it. A patch that somebody else opens for the branch has this person's rights.
+        /// The user who set it. A patch that somebody else opens for the branch has this person's rights.
         pub pusher: Actor,
     }
 
@@ -115,7 +149,7 @@ pub(crate) fn summaries(kind: ReviewKind) -> &'static Summaries {
 }
 
 /// Deletes all rows under the id of a repository or of its content.
-pub(crate) async fn clear(store: &AnyStore, id: RepoId) -> Answer<()> {
+pub(crate) async fn clear(store: &AnyStore, id: RepoId) -> ApiResult<()> {
     PACKS.scan().under(&id).clear(store).await?;
     LFS_OBJECTS.scan().under(&id).clear(store).await?;
     REFS.scan().under(&id).clear(store).await?;
@@ -126,11 +160,11 @@ pub(crate) async fn clear(store: &AnyStore, id: RepoId) -> Answer<()> {
 }
 
 /// All rows of a scan. A damaged row is an error: a part of the packs, refs or approvals would do harm.
-pub(crate) async fn all<K: RowKey, V>(
+pub(crate) async fn all<K: RowKey, V: 'static>(
     store: &AnyStore,
     scan: impl Fn() -> Scan<K, V>,
-) -> Answer<Vec<Row<K, V>>> {
-    patiently(|| scan().all(store)).await?.complete()
+) -> ApiResult<Vec<Row<K, V>>> {
+    retry(|| scan().all(store)).await?.complete()
 }
 
 /// The values of up to 1,000 rows, at a revision or at the newest one.
@@ -138,24 +172,19 @@ pub(crate) async fn values<K: RowKey, V>(
     store: &AnyStore,
     (table, keys): (&Table<K, V>, &[K]),
     revision: Option<Revision>,
-) -> Answer<Vec<Option<V>>> {
-    let rows = patiently(|| table.get_many(store, keys, revision)).await?;
+) -> ApiResult<Vec<Option<V>>> {
+    let rows = retry(|| table.get_many(store, keys, revision)).await?;
     Ok(rows.into_iter().map(|row| Some(row?.value)).collect())
 }
 
 /// Whether each of up to 1,000 tokens is revoked.
-pub(crate) async fn revoked(store: &AnyStore, tokens: Vec<TokenId>) -> Answer<Vec<bool>> {
+pub(crate) async fn revoked(store: &AnyStore, tokens: Vec<TokenId>) -> ApiResult<Vec<bool>> {
     if tokens.is_empty() {
         return Ok(Vec::new());
     }
     let keys = tokens.iter().map(revocation_key).collect();
     let read = BatchRead { keys, consistency: Consistency::Linearizable, revision: None };
-    Ok(patiently(|| store.batch_read(read.clone()))
-        .await?
-        .items
-        .iter()
-        .map(Option::is_some)
-        .collect())
+    Ok(retry(|| store.batch_read(read.clone())).await?.items.iter().map(Option::is_some).collect())
 }
 
 /// The packs of a repository after a sequence number, oldest first.
@@ -163,7 +192,7 @@ pub(crate) async fn packs_after(
     store: &AnyStore,
     (id, sequence): (RepoId, u64),
     revision: Option<Revision>,
-) -> Answer<Vec<(u64, PackRow)>> {
+) -> ApiResult<Vec<(u64, PackRow)>> {
     let packs = all(store, || PACKS.scan().under(&id).after(&(id, Hex(sequence))).at(revision));
     Ok(packs.await?.into_iter().map(|row| (row.key.1.0, row.value)).collect())
 }

@@ -11,7 +11,7 @@ use aspen_forge::{Branch, Oid, Patch, Repo, RepoName, Review, State};
 
 use crate::seen::has_new_fork;
 use crate::steps::open_patch;
-use crate::{Answer, Forge, PIPELINE_FILE, Preview};
+use crate::{ApiResult, Forge, PIPELINE_FILE, Preview};
 
 pub(crate) fn unrelated(number: u64, patch: &Patch) -> String {
     format!(
@@ -22,7 +22,7 @@ pub(crate) fn unrelated(number: u64, patch: &Patch) -> String {
 }
 
 /// What to do if the head of a patch has another pipeline than its merge. Its runs then test by old rules.
-async fn old_pipeline(patch: &Patch, preview: &Preview) -> Answer<Option<String>> {
+async fn old_pipeline(patch: &Patch, preview: &Preview) -> ApiResult<Option<String>> {
     let names = [patch.head, preview.result].map(|files| format!("{files}:{PIPELINE_FILE}"));
     let (found, Patch { base, branch, .. }) = (preview.git.objects(&names).await?, patch);
     Ok((found.first() != found.last()).then(|| {
@@ -40,7 +40,7 @@ impl Forge {
         repo: &Repo,
         review: &Review,
         preview: Option<&Preview>,
-    ) -> Answer<Vec<Remark>> {
+    ) -> ApiResult<Vec<Remark>> {
         let (patch, number) = (open_patch(review, None)?, review.summary.number);
         let Some(preview) = preview else { return Ok(vec![unrelated(number, patch).into()]) };
         let (Patch { base, branch, head, .. }, mut found) = (patch, Vec::new());
@@ -93,7 +93,12 @@ impl Forge {
     }
 
     /// What to do unless the newest run of a patch's head has succeeded.
-    async fn missing_run(&self, repo: &Repo, number: u64, patch: &Patch) -> Answer<Option<String>> {
+    async fn missing_run(
+        &self,
+        repo: &Repo,
+        number: u64,
+        patch: &Patch,
+    ) -> ApiResult<Option<String>> {
         let (name, all) = (&repo.name, ListRuns::of(repo.name.clone()));
         let list =
             ListRuns { patch: Some(number), commit: Some(patch.head), limit: Some(1), ..all };
@@ -125,7 +130,7 @@ impl Forge {
         name: &RepoName,
         number: u64,
         (head, base): (Oid, &Branch),
-    ) -> Answer<bool> {
+    ) -> ApiResult<bool> {
         let (review, patch, open) = self.patch_in_cache(name, number).await?;
         let (settings, summary) = (&open.repo.settings, &review.summary);
         if (summary.state, patch.head, &patch.base) != (State::Open, head, base)
@@ -145,7 +150,7 @@ impl Forge {
     pub(crate) async fn patch_status(
         self: &Arc<Self>,
         request: &GetPatchStatus,
-    ) -> Answer<PatchStatus> {
+    ) -> ApiResult<PatchStatus> {
         let (review, patch, open) = self.patch_in_cache(&request.repo, request.number).await?;
         let preview = self.preview_patch(&open.git, &patch).await?;
         let obstacles = self.obstacles(&open.repo, &review, preview.as_ref()).await?;

@@ -97,7 +97,7 @@ pub(crate) async fn run(forge: &Forge) {
     }
 }
 
-/// What is wrong with a cache; `None` also if the node cannot tell now.
+/// The damage in a cache; `None` also if the node cannot tell now.
 async fn damage(forge: &Forge, cache: &Path, reason: Reason) -> Option<String> {
     let folder = cache.to_owned();
     if let Ok(Some(file)) = on_disk(move || Ok(damaged_file(&folder))).await {

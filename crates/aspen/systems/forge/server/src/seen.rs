@@ -11,11 +11,11 @@ use aspen_forge::{Oid, Review, Version};
 
 use crate::git::object_ids;
 use crate::limits::{MAX_COMPARED_BASES, MAX_COMPARED_PATH_BYTES};
-use crate::{Answer, Forge, Git, Preview};
+use crate::{ApiResult, Forge, Git, Preview};
 
 /// Whether the base has taken in commits of the patch since the patch got its head. Git then merges from
 /// another commit, so lines that the patch left alone can come back.
-pub(crate) async fn has_new_fork(review: &Review, preview: &Preview) -> Answer<bool> {
+pub(crate) async fn has_new_fork(review: &Review, preview: &Preview) -> ApiResult<bool> {
     let Some(&Version { head, onto: Some(onto), .. }) = review.version() else { return Ok(true) };
     if onto == preview.onto {
         return Ok(false);
@@ -25,7 +25,7 @@ pub(crate) async fn has_new_fork(review: &Review, preview: &Preview) -> Answer<b
     Ok(!is_known || preview.git.merge_bases(onto, head).await? != preview.forks)
 }
 
-async fn diff(preview: &Preview, options: &[&str]) -> Answer<Vec<u8>> {
+async fn diff(preview: &Preview, options: &[&str]) -> ApiResult<Vec<u8>> {
     let (old, new) = (preview.onto.to_string(), preview.result.to_string());
     let words = [&["diff-tree", "-r", "--no-renames"], options, &[&old, &new]].concat();
     preview.git.call(words).limit(4 * MAX_DIFF_BYTES).bytes().await
@@ -47,7 +47,7 @@ fn count_lines(diff: &[u8]) -> BTreeMap<(&[u8], &[u8]), usize> {
 
 /// The commits of the base after `first` that change a file which the merge changes; one more than the limit
 /// at most.
-async fn later_bases(first: Oid, preview: &Preview) -> Answer<Vec<Oid>> {
+async fn later_bases(first: Oid, preview: &Preview) -> ApiResult<Vec<Oid>> {
     let names = diff(preview, &["-z", "--name-only"]).await?;
     // Without names, git lists all commits.
     let names = str::from_utf8(&names).ok().filter(|all| all.len() <= MAX_COMPARED_PATH_BYTES);
@@ -65,7 +65,7 @@ impl Forge {
         &self,
         review: &Review,
         preview: &Preview,
-    ) -> Answer<bool> {
+    ) -> ApiResult<bool> {
         let Some(&Version { head, onto: Some(first), .. }) = review.version() else {
             return Ok(true);
         };
@@ -78,7 +78,7 @@ impl Forge {
         }
     }
 
-    async fn compare_diffs(&self, (first, head): (Oid, Oid), preview: &Preview) -> Answer<bool> {
+    async fn compare_diffs(&self, (first, head): (Oid, Oid), preview: &Preview) -> ApiResult<bool> {
         let later = later_bases(first, preview).await?;
         if later.len() > MAX_COMPARED_BASES {
             return Ok(true);

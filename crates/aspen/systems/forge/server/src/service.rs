@@ -14,7 +14,7 @@ use net_node::Served;
 use net_types::lock;
 use prometheus::core::Collector;
 
-use crate::{Answer, Forge, mesh, random};
+use crate::{ApiResult, Forge, mesh, random};
 
 pub(crate) struct ForgeService {
     forge: Arc<Forge>,
@@ -42,7 +42,7 @@ impl Service for ForgeService {
         Family { number: family::FORGE, name: "forge", tier: Tier::Native }
     }
 
-    fn start(&self) -> BoxFuture<'_, Answer<()>> {
+    fn start(&self) -> BoxFuture<'_, ApiResult<()>> {
         Box::pin(async {
             mesh::serve(&self.forge).map(|served| *lock(&self.served) = Some(served))
         })
@@ -60,14 +60,12 @@ impl Service for ForgeService {
     fn routes(self: Arc<Self>) -> Routes {
         review_routes(repo_routes(&self.forge), &self.forge)
             .on(&self.forge, mesh::open)
-            .on(&self.forge, |forge, caller, request: IssueToken| async move {
-                forge.issue_token(&caller, request).await
+            .on(&self.forge, |forge, _, request: IssueToken| async move {
+                forge.issue_token(request).await
             })
-            .on(&self.forge, |forge, caller, _: ListTokens| async move {
-                forge.list_tokens(&caller).await
-            })
-            .on(&self.forge, |forge, caller, request: RevokeTokens| async move {
-                forge.revoke_tokens(&caller, &request).await
+            .on(&self.forge, |forge, _, _: ListTokens| async move { forge.list_tokens().await })
+            .on(&self.forge, |forge, _, request: RevokeTokens| async move {
+                forge.revoke_tokens(&request).await
             })
             .on(&self.forge, |forge, caller, _: WhoAmI| async move {
                 Ok(Identity { holder: forge.caller(&caller).await?.holder().ok().cloned() })

@@ -8,7 +8,7 @@ use aspen_api::codec::Wire;
 use aspen_forge::limits::{MAX_NOTICE_TEXT_BYTES, MAX_REVIEW_BYTES, MAX_REVIEW_CHANGES};
 use aspen_forge::requests::OpenPatch;
 use aspen_forge::{
-    Action, Branch, Change, Credential, Deed, Line, Notice, Oid, Patch, RefName, Review,
+    Action, Branch, Change, Credential, Line, Notice, Oid, Patch, RefName, Review, ReviewAction,
     ReviewKind, State, Summary,
 };
 use aspen_table::Hex;
@@ -18,9 +18,9 @@ use crate::person::Actor;
 use crate::repos::one_line;
 use crate::reviews::Loaded;
 use crate::rows::{CHANGES, OPEN_PATCHES, OpenRow, REFS, RefRow};
-use crate::{Answer, Cause, Event, conflict, invalid, not_found, rows, too_large};
+use crate::{ApiResult, Cause, Event, conflict, invalid, not_found, rows, too_large};
 
-pub(crate) fn checked_title(title: &str) -> Answer<String> {
+pub(crate) fn checked_title(title: &str) -> ApiResult<String> {
     one_line("title", title)?;
     match title.trim() {
         "" => Err(invalid("the title is empty")),
@@ -29,7 +29,7 @@ pub(crate) fn checked_title(title: &str) -> Answer<String> {
 }
 
 /// The patch of a review, which must be open and have the commit that a person has looked at.
-pub(crate) fn open_patch<'s>(review: &'s Review, commit: Option<&str>) -> Answer<&'s Patch> {
+pub(crate) fn open_patch<'s>(review: &'s Review, commit: Option<&str>) -> ApiResult<&'s Patch> {
     let summary = &review.summary;
     let (number, patch) = (summary.number, summary.patch.as_ref());
     let patch = patch.ok_or_else(|| invalid("an issue has no commits and no base"))?;
@@ -59,30 +59,30 @@ pub(crate) fn open_patch<'s>(review: &'s Review, commit: Option<&str>) -> Answer
 fn notice(change: &Change, summary: &Summary) -> Notice {
     let (deed, text) = match &change.action {
         Action::OpenIssue { .. } | Action::OpenPatch { .. } | Action::Reopen {} => {
-            (Deed::Opened, None)
+            (ReviewAction::Opened, None)
         }
-        Action::Comment { text, .. } => (Deed::Commented, Some(text)),
-        Action::Revise { .. } | Action::Retarget { .. } => (Deed::Updated, None),
-        Action::Approve { .. } => (Deed::Approved, None),
-        Action::Merge { .. } => (Deed::Merged, None),
-        Action::Close {} => (Deed::Closed, None),
+        Action::Comment { text, .. } => (ReviewAction::Commented, Some(text)),
+        Action::Revise { .. } | Action::Retarget { .. } => (ReviewAction::Updated, None),
+        Action::Approve { .. } => (ReviewAction::Approved, None),
+        Action::Merge { .. } => (ReviewAction::Merged, None),
+        Action::Close {} => (ReviewAction::Closed, None),
     };
     let text = text.filter(|text| text.len() <= MAX_NOTICE_TEXT_BYTES).cloned();
     Notice::Reviewed { actor: change.author.clone(), deed, review: summary.clone(), text }
 }
 
 impl Edit {
-    pub(crate) async fn load(&self, kind: ReviewKind, number: u64) -> Answer<Loaded> {
+    pub(crate) async fn load(&self, kind: ReviewKind, number: u64) -> ApiResult<Loaded> {
         self.forge.load(&self.row.repo, (kind, number), Some(self.revision())).await
     }
 
     /// The commit of a branch, once the refs are loaded.
-    pub(crate) fn branch(&self, branch: &Branch) -> Answer<Oid> {
+    pub(crate) fn branch(&self, branch: &Branch) -> ApiResult<Oid> {
         self.refs.get(branch.to_ref().as_str()).copied().ok_or_else(|| self.missing(branch))
     }
 
     /// The commit of a branch as it was read, and who has pushed it.
-    pub(crate) async fn pushed(&self, branch: &Branch) -> Answer<RefRow> {
+    pub(crate) async fn pushed(&self, branch: &Branch) -> ApiResult<RefRow> {
         let key = (self.row.repo.content_id, branch.to_ref().to_string());
         self.get(&REFS, key).await?.ok_or_else(|| self.missing(branch))
     }
@@ -92,7 +92,7 @@ impl Edit {
     }
 
     /// The number of the open patch of each branch.
-    pub(crate) async fn open_patches(&self, branches: &[Branch]) -> Answer<Vec<Option<u64>>> {
+    pub(crate) async fn open_patches(&self, branches: &[Branch]) -> ApiResult<Vec<Option<u64>>> {
         if self.row.repo.open_patches == 0 {
             return Ok(vec![None; branches.len()]);
         }
@@ -103,7 +103,7 @@ impl Edit {
         Ok(found.into_iter().map(|row| Some(row?.number)).collect())
     }
 
-    pub(crate) async fn ensure_no_open_patch(&self, branch: &Branch) -> Answer<()> {
+    pub(crate) async fn ensure_no_open_patch(&self, branch: &Branch) -> ApiResult<()> {
         match self.open_patches(std::slice::from_ref(branch)).await?.pop().flatten() {
             Some(number) => {
                 Err(conflict(format!("the branch {branch} has the open patch {number}")))
@@ -161,8 +161,8 @@ impl Edit {
         }
     }
 
-    pub(crate) fn open_review(&mut self, actor: &Actor, action: Action) -> Answer<Summary> {
-        self.forge.site.member.ensure_room()?;
+    pub(crate) fn open_review(&mut self, actor: &Actor, action: Action) -> ApiResult<Summary> {
+        self.forge.site.member.check_disk_space()?;
         let change = self.change(actor, None, action);
         change.check()?;
         let summary =
@@ -178,7 +178,7 @@ impl Edit {
         actor: &Actor,
         new: &OpenPatch,
         RefRow { oid: head, pusher }: &RefRow,
-    ) -> Answer<Summary> {
+    ) -> ApiResult<Summary> {
         let base = new.base.as_ref().unwrap_or(&self.row.repo.settings.default_branch).clone();
         if base == new.branch {
             return Err(invalid(format!(
@@ -211,7 +211,7 @@ impl Edit {
         actor: &Actor,
         loaded: &mut Loaded,
         action: Action,
-    ) -> Answer<bool> {
+    ) -> ApiResult<bool> {
         // The rest of the room is for the changes that end a review.
         let percent = match action {
             Action::Comment { .. } => 80,
@@ -240,7 +240,12 @@ impl Edit {
     }
 
     /// Gives an open patch a new head. Returns whether it had another one.
-    pub(crate) fn revise(&mut self, actor: &Actor, loaded: &mut Loaded, head: Oid) -> Answer<bool> {
+    pub(crate) fn revise(
+        &mut self,
+        actor: &Actor,
+        loaded: &mut Loaded,
+        head: Oid,
+    ) -> ApiResult<bool> {
         let patch = loaded.review.summary.patch.as_ref();
         let onto = patch.and_then(|patch| self.branch(&patch.base).ok());
         let is_new = self.add(actor, loaded, Action::Revise { head, onto })?;
@@ -289,11 +294,11 @@ impl Edit {
         loaded: &mut Loaded,
         text: &str,
         place: Option<(String, u32)>,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         if text.trim().is_empty() {
             return Err(invalid("the comment is empty"));
         }
-        self.forge.site.member.ensure_room()?;
+        self.forge.site.member.check_disk_space()?;
         let line = match (place, &loaded.review.summary.patch) {
             (None, _) => None,
             (Some(_), None) => return Err(invalid("only patches have comments on lines")),
@@ -310,7 +315,7 @@ impl Edit {
         self.add(actor, loaded, Action::Comment { text: text.to_owned(), line }).map(drop)
     }
 
-    pub(crate) fn close(&mut self, actor: &Actor, loaded: &mut Loaded) -> Answer<()> {
+    pub(crate) fn close(&mut self, actor: &Actor, loaded: &mut Loaded) -> ApiResult<()> {
         match loaded.review.summary.state {
             State::Merged => {
                 Err(conflict(format!("patch {} is merged", loaded.review.summary.number)))
@@ -319,7 +324,7 @@ impl Edit {
         }
     }
 
-    pub(crate) async fn reopen(&mut self, actor: &Actor, loaded: &mut Loaded) -> Answer<()> {
+    pub(crate) async fn reopen(&mut self, actor: &Actor, loaded: &mut Loaded) -> ApiResult<()> {
         let summary = &loaded.review.summary;
         let branch = match (summary.state, &summary.patch) {
             (State::Merged, _) => {
@@ -345,7 +350,7 @@ impl Edit {
         loaded: &mut Loaded,
         commit: Option<&str>,
         seen: Option<&Branch>,
-    ) -> Answer<()> {
+    ) -> ApiResult<()> {
         let review = &loaded.review;
         let Patch { head, pusher, base, .. } = open_patch(review, commit)?.clone();
         // The person may have read an earlier commit, or the diff to another base.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use aspen_forge::Oid;
 
-use crate::{Answer, Git};
+use crate::{ApiResult, Git};
 
 /// The name inside each of these tag objects.
-pub(crate) async fn inner_names(git: &Git, tags: &[Oid]) -> Answer<BTreeMap<Oid, String>> {
+pub(crate) async fn inner_names(git: &Git, tags: &[Oid]) -> ApiResult<BTreeMap<Oid, String>> {
     if tags.is_empty() {
         return Ok(BTreeMap::new());
     }

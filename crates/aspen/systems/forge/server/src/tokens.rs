@@ -1,51 +1,30 @@
 //! The tokens that members have signed for people.
 //!
-//! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name, and
-//! they stay valid after the node that signed them has left the cluster.
+//! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name.
 
 use aspen_api::kv::{Lifetime, WriteOperation};
-use aspen_api::service::{Caller, Origin};
-use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Scope};
+use aspen_api::service::Origin;
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Scope};
 use aspen_auth::{Audience, Claims, Token, TokenId, revocation_key};
 use aspen_forge::limits::{MAX_ISSUED_TOKEN_SECONDS, MAX_ISSUED_TOKENS};
 use aspen_forge::requests::{IssueToken, IssuedToken, ListedToken, RevokeTokens, TokenList};
 use data_encoding::HEXLOWER;
 
 use crate::rows::TOKENS;
-use crate::{Answer, Forge, Person, invalid, not_found, random, rows, too_large};
+use crate::{ApiResult, Forge, invalid, not_found, random, rows, too_large};
 
 /// Time for which a token stays listed and revoked after its end, since clocks differ.
 const GRACE_MS: u64 = 3_600_000;
 /// Tokens that one transaction changes.
 const BATCH: usize = 400;
 
-/// The keys of the list.
-pub fn listed_tokens() -> KeyRange {
-    TOKENS.scan().range().ok().flatten().expect("a whole table has a range")
-}
-
-/// The token that a key of the list names.
-pub fn listed_token(key: &Key) -> Option<TokenId> {
-    token_id(&TOKENS.parse(key)?)
-}
-
 fn token_id(digits: &str) -> Option<TokenId> {
     Some(TokenId(HEXLOWER.decode(digits.as_bytes()).ok()?.try_into().ok()?))
 }
 
 impl Forge {
-    /// A node that checks no tokens lets a request for administrators pass, whatever its token allows.
-    async fn ensure_admin(&self, caller: &Caller) -> Answer<()> {
-        match self.caller(caller).await? {
-            Person::Holder(_, grant, ..) if !grant.is_admin() => {
-                Err(ApiError::new(ErrorCode::Forbidden, "only the capability admin manages tokens"))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// The listed tokens that may still be valid. Deletes some of the others.
-    async fn listed(&self, should_delete: bool) -> Answer<Vec<(TokenId, ListedToken)>> {
+    async fn listed(&self, should_delete: bool) -> ApiResult<Vec<(TokenId, ListedToken)>> {
         let (mut valid, mut expired, now) = (Vec::new(), Vec::new(), self.site.member.wall().0);
         for row in rows::all(&self.site.store, || TOKENS.scan()).await? {
             let token = row.value;
@@ -63,12 +42,7 @@ impl Forge {
         Ok(valid)
     }
 
-    pub(crate) async fn issue_token(
-        &self,
-        caller: &Caller,
-        request: IssueToken,
-    ) -> Answer<IssuedToken> {
-        self.ensure_admin(caller).await?;
+    pub(crate) async fn issue_token(&self, request: IssueToken) -> ApiResult<IssuedToken> {
         let IssueToken { holder, capabilities, ttl_seconds } = request;
         if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&ttl_seconds) {
             return Err(invalid("a token is valid for at least one second and at most five years"));
@@ -96,7 +70,7 @@ impl Forge {
         Ok(IssuedToken { token: token.to_text(), expires_ms })
     }
 
-    async fn ensure_trusted(&self, token: &Token) -> Answer<()> {
+    async fn ensure_trusted(&self, token: &Token) -> ApiResult<()> {
         match (self.site.check_token)(Origin::Process, token.record().clone()).await {
             Err(error) if error.code == ErrorCode::Unauthorized => {
                 let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
@@ -107,8 +81,7 @@ impl Forge {
         }
     }
 
-    pub(crate) async fn list_tokens(&self, caller: &Caller) -> Answer<TokenList> {
-        self.ensure_admin(caller).await?;
+    pub(crate) async fn list_tokens(&self) -> ApiResult<TokenList> {
         let mut tokens = Vec::new();
         // `token revoke` leaves the row of a token.
         for batch in self.listed(false).await?.chunks(BATCH) {
@@ -123,12 +96,7 @@ impl Forge {
         Ok(TokenList { tokens })
     }
 
-    pub(crate) async fn revoke_tokens(
-        &self,
-        caller: &Caller,
-        request: &RevokeTokens,
-    ) -> Answer<TokenList> {
-        self.ensure_admin(caller).await?;
+    pub(crate) async fn revoke_tokens(&self, request: &RevokeTokens) -> ApiResult<TokenList> {
         let (mut tokens, now) = (self.listed(true).await?, self.site.member.wall().0);
         let start = request.id.as_deref().unwrap_or_default();
         tokens.retain(|(_, token)| token.holder == request.holder && token.id.starts_with(start));
@@ -150,7 +118,7 @@ impl Forge {
                 };
                 [Ok(mark), TOKENS.delete(&id.to_string())]
             };
-            self.site.store.write(batch.iter().flat_map(revoke).collect::<Answer<_>>()?).await?;
+            self.site.store.write(batch.iter().flat_map(revoke).collect::<ApiResult<_>>()?).await?;
         }
         Ok(TokenList { tokens: tokens.into_iter().map(|(_, token)| token).collect() })
     }

@@ -17,14 +17,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::cache::{self, Position};
-use crate::edit::{Edit, overtaken};
+use crate::edit::{Edit, too_many_conflicts};
 use crate::limits::{
     GIT_PACK_TIME, MAX_CACHED_PACKS, MAX_COMBINED_BYTES, MAX_EDIT_ATTEMPTS,
     MAX_REFS_PER_TRANSACTION, PUSHES_PER_COMBINATION,
 };
 use crate::quarantine::Quarantine;
 use crate::rows::{self, PACKS, PackRow, REMOVED, RepoRow};
-use crate::{Answer, Forge, file_error, on_disk, random, unavailable};
+use crate::{ApiResult, Forge, file_error, on_disk, random, unavailable};
 
 /// Time between two looks for the caches of removed repositories.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(600);
@@ -32,7 +32,7 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(600);
 const LARGE_CHANGE_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Chore {
+enum MaintenanceTask {
     /// Merge the packs of the cache, and index its commits.
     Repack,
     /// Replace many packs of the cluster with one.
@@ -41,13 +41,13 @@ enum Chore {
 
 /// The chores that wait; each at most once for a repository.
 #[derive(Default)]
-pub(crate) struct Chores {
-    queue: Mutex<VecDeque<(Chore, RepoName)>>,
+pub(crate) struct MaintenanceQueue {
+    queue: Mutex<VecDeque<(MaintenanceTask, RepoName)>>,
     added: Notify,
 }
 
-impl Chores {
-    fn add(&self, chore: Chore, name: &RepoName) {
+impl MaintenanceQueue {
+    fn add(&self, chore: MaintenanceTask, name: &RepoName) {
         let (mut queue, chore) = (lock(&self.queue), (chore, name.clone()));
         if queue.len() < MAX_REPOS && !queue.contains(&chore) {
             queue.push_back(chore);
@@ -58,14 +58,14 @@ impl Chores {
     /// A cache has got so many bytes, and has so many packs now.
     pub(crate) fn after_change(&self, name: &RepoName, packs: usize, bytes: u64) {
         if packs > MAX_CACHED_PACKS || bytes >= LARGE_CHANGE_BYTES {
-            self.add(Chore::Repack, name);
+            self.add(MaintenanceTask::Repack, name);
         }
     }
 
     /// This node has added the newest pack of a repository.
     pub(crate) fn after_pack(&self, row: &RepoRow) {
         if row.last_pack.is_multiple_of(PUSHES_PER_COMBINATION) {
-            self.add(Chore::Combine, &row.repo.name);
+            self.add(MaintenanceTask::Combine, &row.repo.name);
         }
     }
 }
@@ -76,8 +76,8 @@ pub(crate) async fn run(forge: Arc<Forge>) {
         loop {
             let next = lock(&forge.chores.queue).pop_front();
             let done = match &next {
-                Some((Chore::Repack, name)) => repack(&forge, name).await,
-                Some((Chore::Combine, name)) => combine(&forge, name).await,
+                Some((MaintenanceTask::Repack, name)) => repack(&forge, name).await,
+                Some((MaintenanceTask::Combine, name)) => combine(&forge, name).await,
                 None => {
                     forge.chores.added.notified().await;
                     continue;
@@ -109,12 +109,12 @@ pub(crate) async fn run(forge: Arc<Forge>) {
     tokio::join!(chores, evictions, removals, crate::scrub::run(&forge));
 }
 
-fn ignore_removal(error: aspen_api::ApiError) -> Answer<()> {
+fn ignore_removal(error: aspen_api::ApiError) -> ApiResult<()> {
     if error.code == ErrorCode::NotFound { Ok(()) } else { Err(error) }
 }
 
 /// Neither command drops an object, and readers go on meanwhile.
-async fn repack(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
+async fn repack(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<()> {
     let open = forge.open(name).await?;
     // A git that was killed leaves its lock, and no other one writes this index.
     let _ =
@@ -122,7 +122,7 @@ async fn repack(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
     let graph =
         ["commit-graph", "write", "--reachable", "--split", "--changed-paths", "--no-progress"];
     let indexed = open.git.call(graph).within(GIT_PACK_TIME).bytes().await;
-    crate::quarantine::ensure_room(&open.git.folder, open.repo.bytes).map_err(file_error)?;
+    crate::quarantine::check_disk_space(&open.git.folder, open.repo.bytes).map_err(file_error)?;
     let repack = open.git.call(["repack", "-d", "-q", "--geometric=2"]);
     repack.for_packs().bytes().await.and(indexed).map(drop)
 }
@@ -159,7 +159,7 @@ fn object_ids(indexes: &[PathBuf]) -> io::Result<BTreeSet<Vec<u8>>> {
 
 /// Combines the newest packs into a single pack, which gets the sequence number of the last. A cache with all
 /// the old packs needs nothing, and any other cache fetches the combined pack.
-pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
+pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<()> {
     let edit = Edit::begin(forge, name, random()).await?;
     let (git, id, store) = (edit.sync().await?, edit.row.repo.content_id, &forge.site.store);
     let all = rows::packs_after(store, (id, 0), Some(edit.revision())).await?;
@@ -185,7 +185,7 @@ pub(crate) async fn combine(forge: &Arc<Forge>, name: &RepoName) -> Answer<()> {
             return Ok(());
         }
     }
-    Err(overtaken())
+    Err(too_many_conflicts())
 }
 
 /// Stores one pack with exactly the objects of several.
@@ -194,7 +194,7 @@ async fn join(
     repo: &RepoName,
     scratch: &Quarantine,
     packs: &[(u64, PackRow)],
-) -> Answer<(PackRow, Hold)> {
+) -> ApiResult<(PackRow, Hold)> {
     for (_, pack) in packs {
         scratch.fetch(forge, *pack).await?;
     }
@@ -209,13 +209,13 @@ async fn join(
     let index = scratch.file(&format!("joined-{hash}.idx"));
     let pack = index.with_extension("pack");
     match on_disk(move || Ok(object_ids(&indexes)? == object_ids(&[index])?)).await? {
-        true => forge.store_pack(&pack, Some(&crate::quarantine::team_of(repo))).await,
+        true => forge.store_pack(&pack, Some(&crate::shares::team_of(repo))).await,
         false => Err(unavailable("git has built a pack with other objects than it was given")),
     }
 }
 
 /// Removes the caches of repositories that no longer exist.
-pub(crate) async fn evict(forge: &Forge) -> Answer<()> {
+pub(crate) async fn evict(forge: &Forge) -> ApiResult<()> {
     forge.temporary().await?;
     let folder = forge.folder.clone();
     let caches = on_disk(move || {
@@ -228,16 +228,19 @@ pub(crate) async fn evict(forge: &Forge) -> Answer<()> {
     for (name, cache) in caches.await? {
         let _lock = forge.lock(&name).await;
         match forge.row(&name, Instant::now()).await {
-            Ok((row, _)) if cache.ends_with(format!("{}.git", row.repo.content_id)) => {}
+            Ok((row, _)) if cache.ends_with(format!("{}.git", row.repo.content_id)) => {
+                forge.caches.count(&cache, &row.repo);
+            }
             Err(error) if error.code != ErrorCode::NotFound => return Err(error),
             Ok(_) | Err(_) => on_disk(move || cache::remove(&cache)).await?,
         }
     }
+    forge.caches.forget_missing();
     Ok(())
 }
 
 /// Deletes the rows of removed repositories.
-async fn delete_removed(forge: &Forge) -> Answer<()> {
+async fn delete_removed(forge: &Forge) -> ApiResult<()> {
     let store = &forge.site.store;
     let mut removed = REMOVED.scan();
     while let Some(ids) = removed.next_keys(store).await? {

@@ -1,7 +1,7 @@
 //! Source code as lines of HTML, with colours.
 //!
-//! The highlighter only names ranges of the text. It has no regular expressions, which could backtrack on
-//! hostile code.
+//! The highlighter only names ranges of the text. It has no recursion and no regular expressions, which could
+//! backtrack on hostile code. The fuzz target `highlight` tests it.
 //!
 //! Invariant: all text is escaped here, whatever ranges the highlighter names; no element spans two lines.
 
@@ -12,7 +12,7 @@ use maud::{Markup, PreEscaped};
 use oxidoc_highlight::token::TokenKind;
 use pulldown_cmark::{Event, Parser, Tag};
 
-use crate::limits::{MAX_HIGHLIGHTED_BYTES, MAX_SHOWN_LINE_BYTES};
+use crate::limits::{MAX_HIGHLIGHTED_BYTES, MAX_SCRIPT_LINE_BYTES, MAX_SHOWN_LINE_BYTES};
 use crate::read::file_name;
 
 /// A language that gets colours.
@@ -78,9 +78,23 @@ impl Language {
                 .filter_map(|(event, range)| Some((range, markdown_class(&event)?)))
                 .collect();
         }
+        // From each slash, these scanners search the rest of the line for the end of a regular expression.
+        if matches!(self.0, "javascript" | "jsx" | "typescript" | "tsx") && has_long_line(text) {
+            return Vec::new();
+        }
         let tokens = oxidoc_highlight::scan(text, self.0).into_iter();
         tokens.filter_map(|token| Some((token.start..token.end, class(token.kind)?))).collect()
     }
+}
+
+/// Whether a line exceeds [`MAX_SCRIPT_LINE_BYTES`]. A backslash at the end of a line continues the line.
+fn has_long_line(text: &str) -> bool {
+    let mut continued = 0;
+    text.split('\n').any(|line| {
+        let bytes = continued + line.len();
+        continued = if line.ends_with('\\') { bytes } else { 0 };
+        bytes > MAX_SCRIPT_LINE_BYTES
+    })
 }
 
 fn class(kind: TokenKind) -> Option<&'static str> {
@@ -145,7 +159,7 @@ impl Highlighter {
 pub(crate) struct Lines {
     done: Vec<Markup>,
     html: String,
-    /// Bytes of text in the last line, with those that were cut.
+    /// Bytes of text in the last line, including the bytes that were cut.
     bytes: usize,
     /// Whether the last piece ended with a carriage return, which is shown unless a newline follows.
     has_return: bool,
@@ -262,6 +276,16 @@ mod tests {
         let (mut page, text) = (Highlighter::default(), "1\n".repeat(MAX_HIGHLIGHTED_BYTES / 3));
         assert_ne!(page.lines(&text, Language::named("json"))[0].0, "1");
         assert_eq!(page.lines(&text, Language::named("json"))[0].0, "1");
+    }
+
+    #[test]
+    fn scripts_that_would_take_quadratic_time_have_no_colours() {
+        let script = Language("typescript");
+        for piece in ["/[", "/[\\\n"] {
+            let text = format!("if {}", piece.repeat(MAX_SCRIPT_LINE_BYTES));
+            assert_eq!(script.spans(&text), [], "{piece:?}");
+        }
+        assert_ne!(script.spans(&"if /[\n".repeat(MAX_SCRIPT_LINE_BYTES)), []);
     }
 
     const PIECES: &[&str] = &[

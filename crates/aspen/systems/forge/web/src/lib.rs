@@ -24,7 +24,7 @@ mod visit;
 use std::sync::Arc;
 
 use aspen_door::{Access, OwnAddress, Web};
-use aspen_forge_server::{Answer, Forge};
+use aspen_forge_server::{ApiResult, Forge};
 use axum::Router;
 use axum::extract::State;
 use axum::http::request::Parts;
@@ -55,7 +55,7 @@ async fn answer(
 }
 
 /// Splits the path itself, since the router's parameters must be UTF-8 and names of files need not be.
-async fn route(pages: Arc<Pages>, origin: String, request: &Parts) -> Answer<Response> {
+async fn route(pages: Arc<Pages>, origin: String, request: &Parts) -> ApiResult<Response> {
     let person = pages.forge.visitor(&request.headers).await?;
     let query = Query::of(request.uri.query());
     let words: Vec<&str> = request.uri.path().split('/').filter(|word| !word.is_empty()).collect();

@@ -32,6 +32,9 @@ pub const MAX_SHOWN_LINES: usize = 10_000;
 pub const MAX_SHOWN_LINE_BYTES: usize = 10_000;
 /// Bytes of code that one page highlights; they become up to 20 times as much HTML.
 pub const MAX_HIGHLIGHTED_BYTES: usize = 256 << 10;
+/// Bytes of a line in JavaScript or TypeScript that gets colours. The time for a line can grow with the square
+/// of its length.
+pub const MAX_SCRIPT_LINE_BYTES: usize = 2_000;
 /// Bytes of Markdown that one page renders. Further texts are shown as they were written.
 pub const MAX_MARKDOWN_BYTES: usize = 512 << 10;
 /// Links and images in the Markdown of one page; each reads a path of up to 4 KiB.

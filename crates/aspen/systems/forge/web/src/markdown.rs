@@ -17,7 +17,7 @@ use crate::url::{self, Links};
 /// Starts the ids of headings, so that they differ from the page's own ids.
 const ANCHOR: &str = "md-";
 
-/// What a text is.
+/// The kind of a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     /// A file. Its HTML tags are dropped, and its headings get anchors.
@@ -90,7 +90,7 @@ impl<'a> Markdown<'a> {
         written.ok().map(|()| html.replace("<td style=\"text-align: ", "<td class=\""))
     }
 
-    /// What is written in place of an event.
+    /// The safe replacement for an event.
     fn clean<'t>(
         &mut self,
         event: Event<'t>,

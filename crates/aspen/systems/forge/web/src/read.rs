@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use aspen_forge::limits::MAX_REF_NAME_BYTES;
 use aspen_forge::{Oid, RefName};
-use aspen_forge_server::{Answer, Git, GitCall, OpenRepo};
+use aspen_forge_server::{ApiResult, Git, GitCall, OpenRepo};
 
 use crate::limits::{
     MAX_PAGE_GIT_MEMORY_BYTES, MAX_PAGE_LISTING_BYTES, MAX_PAGE_PATH_BYTES,
@@ -21,7 +21,7 @@ use crate::visit::not_found;
 
 /// A path at a commit.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The branch, tag or commit as the address names it.
     pub(crate) revision: String,
     pub(crate) commit: Oid,
@@ -29,7 +29,7 @@ pub(crate) struct Place {
     pub(crate) path: Vec<u8>,
 }
 
-impl Place {
+impl Location {
     /// The revision for people.
     pub(crate) fn label(&self) -> String {
         match self.revision.parse::<Oid>() {
@@ -81,7 +81,7 @@ fn candidates(text: &[u8]) -> Vec<(usize, String)> {
 }
 
 /// The place that the words of an address name. No words name the default branch: `None` if it does not exist.
-pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> Answer<Option<Place>> {
+pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> ApiResult<Option<Location>> {
     let branch = &open.repo.settings.default_branch;
     let (text, candidates) = match words {
         [] => (branch.as_str().into(), vec![(branch.as_str().len(), branch.to_ref().to_string())]),
@@ -96,7 +96,7 @@ pub(crate) async fn place(open: &OpenRepo, words: &[&str]) -> Answer<Option<Plac
     let place = found.into_iter().find_map(|(object, (end, _))| {
         let path = text.get(end + 1..).unwrap_or_default().to_vec();
         let revision = String::from_utf8_lossy(&text[..end]).into_owned();
-        Some(Place { revision, commit: object?.0, path })
+        Some(Location { revision, commit: object?.0, path })
     });
     match place {
         None if words.is_empty() => Ok(None),
@@ -124,14 +124,14 @@ pub(crate) struct Start {
     pub(crate) is_cut: bool,
 }
 
-pub(crate) async fn start(call: GitCall, limit: usize) -> Answer<Start> {
+pub(crate) async fn start(call: GitCall, limit: usize) -> ApiResult<Start> {
     let output = call.limit(limit).run().await?;
     let is_cut = output.is_truncated;
     Ok(Start { bytes: if is_cut { output.stdout } else { output.checked()? }, is_cut })
 }
 
 /// The start of a file.
-pub(crate) async fn blob(git: &Git, id: Oid, limit: usize) -> Answer<Start> {
+pub(crate) async fn blob(git: &Git, id: Oid, limit: usize) -> ApiResult<Start> {
     start(git.call(["cat-file", "blob", &id.to_string()]), limit).await
 }
 
@@ -184,12 +184,12 @@ pub(crate) fn entries(listing: &[u8]) -> Vec<Entry> {
 }
 
 /// The entries of a folder, or of a commit's top folder, for [`entries`].
-pub(crate) async fn listing(git: &Git, id: Oid) -> Answer<Start> {
+pub(crate) async fn listing(git: &Git, id: Oid) -> ApiResult<Start> {
     start(call(git, &["ls-tree", "-z", "-l", &id.to_string()], &[]), MAX_PAGE_LISTING_BYTES).await
 }
 
-/// What is at a place.
-pub(crate) async fn entry(git: &Git, place: &Place) -> Answer<Entry> {
+/// The tree entry at a location.
+pub(crate) async fn entry(git: &Git, place: &Location) -> ApiResult<Entry> {
     if place.path.is_empty() {
         return Ok(Entry { kind: Kind::Folder, id: place.commit, bytes: 0, name: Vec::new() });
     }
@@ -236,7 +236,7 @@ impl Log<'_> {
 }
 
 /// The commits, and whether there are more.
-pub(crate) async fn log(git: &Git, log: Log<'_>) -> Answer<(Vec<Commit>, bool)> {
+pub(crate) async fn log(git: &Git, log: Log<'_>) -> ApiResult<(Vec<Commit>, bool)> {
     let (skip, count) = (format!("--skip={}", log.skip), format!("--max-count={}", log.count + 1));
     let range = log.without.map_or(log.from.to_string(), |old| format!("{old}..{}", log.from));
     let call =
@@ -260,7 +260,7 @@ pub(crate) struct Details {
     pub(crate) is_cut: bool,
 }
 
-pub(crate) async fn details(git: &Git, id: Oid) -> Answer<Details> {
+pub(crate) async fn details(git: &Git, id: Oid) -> ApiResult<Details> {
     let format = format!("{SUMMARY}%x00%<(80,trunc)%cn%x00%ct%x00%P%x00%b");
     let call = call(git, &["log", "-z", "--no-mailmap", "-1", &format, &id.to_string()], &[]);
     let Start { bytes, is_cut } = start(call, MAX_SHOWN_MESSAGE_BYTES).await?;

@@ -4,7 +4,7 @@
 //! in HTML.
 
 use aspen_forge::{Oid, RepoName};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use crate::visit::not_found;
@@ -24,7 +24,7 @@ pub(crate) fn decode(text: &str) -> Vec<u8> {
 }
 
 /// The number of a review or a run.
-pub(crate) fn number(word: &str) -> Answer<u64> {
+pub(crate) fn number(word: &str) -> ApiResult<u64> {
     word.parse().map_err(|_| not_found("there is no such page"))
 }
 

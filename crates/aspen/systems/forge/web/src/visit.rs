@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
 use aspen_forge::{Repo, RepoName, Role};
-use aspen_forge_server::{Answer, Forge, OpenRepo, Person};
+use aspen_forge_server::{ApiResult, Forge, OpenRepo, Person};
 use axum::response::{Html, IntoResponse, Response};
 use maud::Markup;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -40,12 +40,12 @@ impl Pages {
     }
 
     /// The right to send a log. Others may keep theirs for long, so this does not wait.
-    pub(crate) fn log_turn(&self) -> Answer<OwnedSemaphorePermit> {
+    pub(crate) fn log_turn(&self) -> ApiResult<OwnedSemaphorePermit> {
         self.logs.clone().try_acquire_owned().map_err(|_| busy())
     }
 
     /// The same for an artifact.
-    pub(crate) fn artifact_turn(&self) -> Answer<OwnedSemaphorePermit> {
+    pub(crate) fn artifact_turn(&self) -> ApiResult<OwnedSemaphorePermit> {
         self.artifacts.clone().try_acquire_owned().map_err(|_| busy())
     }
 
@@ -53,7 +53,7 @@ impl Pages {
     pub(crate) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Answer<T> {
+    ) -> ApiResult<T> {
         let turn = turn(&self.renderers).await?;
         let done = tokio::task::spawn_blocking(move || {
             // The thread has the turn, since it continues if the browser leaves.
@@ -68,12 +68,12 @@ impl Pages {
     pub(crate) async fn render(
         &self,
         write: impl FnOnce() -> Markup + Send + 'static,
-    ) -> Answer<Response> {
+    ) -> ApiResult<Response> {
         Ok(Html(self.compute(write).await?.into_string()).into_response())
     }
 }
 
-async fn turn(turns: &Arc<Semaphore>) -> Answer<OwnedSemaphorePermit> {
+async fn turn(turns: &Arc<Semaphore>) -> ApiResult<OwnedSemaphorePermit> {
     let turn = timeout(PAGE_QUEUE_TIME, turns.clone().acquire_owned()).await;
     turn.ok().and_then(Result::ok).ok_or_else(busy)
 }
@@ -108,7 +108,7 @@ impl Visit {
         name: &str,
         query: Query,
         origin: String,
-    ) -> Answer<Self> {
+    ) -> ApiResult<Self> {
         let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
         let name = name.parse::<RepoName>().map_err(|error| not_found(error.to_string()))?;
         person.ensure(Role::Read, &name)?;
@@ -129,7 +129,7 @@ impl Visit {
 
     /// Brings the node's cache of the repository up to date. That can take minutes, so other pages get the
     /// turn.
-    pub(crate) async fn open(&mut self) -> Answer<OpenRepo> {
+    pub(crate) async fn open(&mut self) -> ApiResult<OpenRepo> {
         self.turn = None;
         let open = self.pages.forge.open(&self.repo.name).await?;
         if open.repo.id != self.repo.id {
@@ -143,7 +143,7 @@ impl Visit {
     pub(crate) async fn render(
         self,
         write: impl FnOnce(&Self) -> Markup + Send + 'static,
-    ) -> Answer<Response> {
+    ) -> ApiResult<Response> {
         self.pages.clone().render(move || write(&self)).await
     }
 

@@ -1,4 +1,4 @@
-//! What a hook is.
+//! The definition of a hook.
 
 use core::fmt;
 use core::str::FromStr;

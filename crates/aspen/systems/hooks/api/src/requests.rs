@@ -68,7 +68,7 @@ record! {
         pub event_count: u64,
         /// How often its source dropped events before the hook had read them.
         pub gap_count: u64,
-        /// What the last gap was.
+        /// A description of the last gap.
         pub last_gap: Option<String> [MAX_HOOK_TEXT_BYTES],
         /// Why it reads no events now.
         pub problem: Option<String> [MAX_HOOK_TEXT_BYTES],

@@ -11,7 +11,7 @@ use crate::InvalidHook;
 use crate::limits::MAX_HOOK_SOURCE_BYTES;
 
 numbers! {
-    /// What has happened.
+    /// The type of an event.
     pub enum EventType {
         /// A user or a URL has triggered the hook.
         Triggered = 0 as "triggered",

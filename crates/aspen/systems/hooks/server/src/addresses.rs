@@ -1,6 +1,6 @@
-//! The addresses that webhooks may connect to: public ones, and those that the node's settings allow.
+//! The addresses that webhooks may connect to: public addresses, and addresses that the node's settings allow.
 //!
-//! The special ranges are those of the IANA registries for IPv4 and IPv6 (RFC 6890).
+//! The special ranges come from the IANA registries for IPv4 and IPv6 (RFC 6890).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;

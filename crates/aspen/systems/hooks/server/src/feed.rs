@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use crate::event::{Event, timestamp};
 use crate::limits::MAX_HOOK_HISTORY_HOLD;
-use crate::rows::{CURSORS, Cursor, Place, Stored};
+use crate::rows::{CURSORS, Cursor, SourcePosition, Stored};
 use crate::sources::history::{hold, is_compacted_after};
 use crate::supervisor::Health;
-use crate::{Answer, BACKOFF, unavailable};
+use crate::{ApiResult, BACKOFF, unavailable};
 
 /// Submits the events of one hook as jobs.
 pub(crate) struct Feed {
@@ -63,7 +63,7 @@ impl Feed {
         site: &Site,
         stored: Arc<Stored>,
         health: Arc<Health>,
-    ) -> Answer<Self> {
+    ) -> ApiResult<Self> {
         let found = CURSORS.get(&site.store, &stored.hook.name).await?;
         let Row { value: cursor, revision, .. } = found.ok_or_else(damaged)?;
         health.note(&cursor);
@@ -80,7 +80,7 @@ impl Feed {
 
     /// Submits the events that the hook wants, in order. A batch without room is halved. A single event waits
     /// for room, and becomes a gap if it is larger than the hook's whole share.
-    pub(crate) async fn submit(&mut self, mut events: Vec<Event>) -> Answer<()> {
+    pub(crate) async fn submit(&mut self, mut events: Vec<Event>) -> ApiResult<()> {
         let is_last = |event: &Event| Some(&event.position) == self.cursor.submitted.as_ref();
         events.drain(..events.iter().position(is_last).map_or(0, |last| last + 1));
         events.retain(|event| self.stored.hook.wants(event.kind));
@@ -138,10 +138,12 @@ impl Feed {
 
     /// Stores how far a batch is submitted. A hook that is short of room loses its completed jobs, so their
     /// idempotency keys would not keep the next leader from submitting the events again.
-    async fn save_submitted(&mut self, last: &Event) -> Answer<()> {
+    async fn save_submitted(&mut self, last: &Event) -> ApiResult<()> {
         match (self.page, &self.cursor.place) {
-            (Some(page), _) => self.cursor.place = Place::History { revision: Some(page.after) },
-            (None, Place::Log { .. }) => {}
+            (Some(page), _) => {
+                self.cursor.place = SourcePosition::History { revision: Some(page.after) }
+            }
+            (None, SourcePosition::Log { .. }) => {}
             // The next leader finds other differences, or finds them in another order.
             (None, _) => return Ok(()),
         }
@@ -150,7 +152,7 @@ impl Feed {
     }
 
     /// While the hook waits, keeps the changes that it still needs, or counts their loss at once.
-    async fn guard_history(&mut self, page: Page, may_hold: bool) -> Answer<()> {
+    async fn guard_history(&mut self, page: Page, may_hold: bool) -> ApiResult<()> {
         let store = &self.site.store;
         // The next leader reads the page again.
         if may_hold
@@ -164,7 +166,7 @@ impl Feed {
                 page.last
             ));
             self.is_gap_counted = true;
-            self.cursor.place = Place::History { revision: Some(page.after) };
+            self.cursor.place = SourcePosition::History { revision: Some(page.after) };
             self.store().await?;
         }
         Ok(())
@@ -184,12 +186,12 @@ impl Feed {
     }
 
     /// Stores the cursor at a place. All events before the place were submitted.
-    pub(crate) async fn save(&mut self, place: Place) -> Answer<()> {
+    pub(crate) async fn save(&mut self, place: SourcePosition) -> ApiResult<()> {
         (self.cursor.place, self.cursor.submitted) = (place, None);
         self.store().await
     }
 
-    async fn store(&mut self) -> Answer<()> {
+    async fn store(&mut self) -> ApiResult<()> {
         let (txn, name) = (self.site.transactor().begin(), &self.stored.hook.name);
         txn.allow_on_full_disk();
         txn.expect(&CURSORS, name, self.revision);

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_door::WebPart;
 use aspen_hooks::HookName;
 use aspen_part::{InvalidSetting, Part, Site};
@@ -88,11 +88,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     Ok(WebPart::from(part).page(urls::page(site.clone())))
 }
 
-type Answer<T> = Result<T, ApiError>;
-
-fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
-}
+type ApiResult<T> = Result<T, ApiError>;
 
 fn unavailable(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::ServiceUnavailable, text)

@@ -13,7 +13,7 @@ pub const MAX_HOOK_URL_BACKLOG: u64 = 1_000;
 pub const MAX_WATCHED_BLOBS: usize = 10_000;
 /// Calls of one hook's URL or plugin at the same time; a connection each. Only slow calls reach this limit.
 pub const MAX_HOOK_CALLS: u32 = 64;
-/// Those of them that are not slow, so that a backlog does not flood a healthy receiver.
+/// Concurrent calls that are not slow, so that a backlog does not flood a healthy receiver.
 pub const MAX_QUICK_HOOK_CALLS: usize = 8;
 /// Time after which a call is slow, and lets the call of another key begin.
 pub const SLOW_HOOK_CALL_TIME: Duration = Duration::from_secs(1);

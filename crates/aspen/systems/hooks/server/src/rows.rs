@@ -4,16 +4,23 @@ use aspen_api::limits::MAX_CLUSTER_PEERS;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId, Revision, choice, record};
 use aspen_hooks::limits::{MAX_HOOK_SCRIPT_BYTES, MAX_HOOK_TEXT_BYTES, MAX_WEBHOOK_HEADERS};
 use aspen_hooks::{Header, Hook, HookName};
-use aspen_table::{AnyTable, Table};
+use aspen_table::{AnyTable, Column, Table};
 use bytes::Bytes;
 use net_blobs::BlobHash;
 
-use crate::Answer;
+use crate::ApiResult;
 use crate::limits::MAX_WATCHED_BLOBS;
 
 /// The start of the keys of all tables.
 pub(crate) const PREFIX: &str = "_sys:hook/";
-pub(crate) const HOOKS: Table<HookName, Stored> = Table::new("hooks", "_sys:hook/hook/{}");
+pub(crate) const HOOKS: Table<HookName, Stored> =
+    Table::<HookName, Stored>::new("hooks", "_sys:hook/hook/{}").columns(&[
+        Column::text("name", |name, _| name.to_string()),
+        Column::text("source", |_, row| row.hook.source.to_string()),
+        Column::text("target", |_, row| row.hook.target.summary()),
+        Column::flag("is_paused", |_, row| row.is_paused),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
 /// Removed hooks whose deliveries and URLs are not removed yet. The values are empty.
 pub(crate) const REMOVED: Table<HookName, Bytes> =
     Table::raw("removed_hooks", "_sys:hook/removed/{}");
@@ -26,7 +33,7 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[&HOOKS, &REMOVED, &CURSORS, &URLS]
 
 choice! {
     /// A position in a source.
-    pub enum Place {
+    pub enum SourcePosition {
         /// In the history of the store.
         History {
             /// The last revision that was read; absent means the revision that wrote the cursor.
@@ -94,12 +101,12 @@ record! {
     /// How far a hook has come.
     pub struct Cursor {
         /// Where it continues.
-        pub place: Place,
+        pub place: SourcePosition,
         /// Events before that place.
         pub event_count: u64,
         /// Gaps before that place.
         pub gap_count: u64,
-        /// What the last gap was.
+        /// A description of the last gap.
         pub last_gap: Option<String> [MAX_HOOK_TEXT_BYTES],
         /// The position of the last event after that place that is already submitted.
         pub submitted: Option<String> [MAX_HOOK_TEXT_BYTES] = None,
@@ -107,7 +114,7 @@ record! {
 }
 
 impl Cursor {
-    pub(crate) fn at(place: Place) -> Self {
+    pub(crate) fn at(place: SourcePosition) -> Self {
         Self { place, event_count: 0, gap_count: 0, last_gap: None, submitted: None }
     }
 }
@@ -118,7 +125,7 @@ pub(crate) fn no_hook(name: &HookName) -> ApiError {
 }
 
 /// A hook that must exist.
-pub(crate) async fn find(store: &impl KeyValueStore, name: &HookName) -> Answer<Stored> {
+pub(crate) async fn find(store: &impl KeyValueStore, name: &HookName) -> ApiResult<Stored> {
     Ok(HOOKS.get(store, name).await?.ok_or_else(|| no_hook(name))?.value)
 }
 
@@ -149,10 +156,16 @@ mod tests {
         };
         assert_eq!(stored.to_bytes(), b"\x01h\x06manual\x00\x00\x01u\x01s\x07\x01x\x09"[..]);
         let bytes = |place| Cursor { event_count: 5, ..Cursor::at(place) }.to_bytes();
-        assert_eq!(bytes(Place::History { revision: Some(Revision(3)) }), [0, 1, 3, 5, 0, 0][..]);
-        let members = Place::Members { members: vec![MemberId(4)], leader: MemberId(2) };
+        assert_eq!(
+            bytes(SourcePosition::History { revision: Some(Revision(3)) }),
+            [0, 1, 3, 5, 0, 0][..]
+        );
+        let members = SourcePosition::Members { members: vec![MemberId(4)], leader: MemberId(2) };
         assert_eq!(bytes(members), [1, 1, 4, 2, 5, 0, 0][..]);
-        assert_eq!(bytes(Place::Blobs { hashes: vec![] }), [2, 0, 5, 0, 0][..]);
-        assert_eq!(bytes(Place::Log { id: "a".into(), next: 6 }), [3, 1, b'a', 6, 5, 0, 0][..]);
+        assert_eq!(bytes(SourcePosition::Blobs { hashes: vec![] }), [2, 0, 5, 0, 0][..]);
+        assert_eq!(
+            bytes(SourcePosition::Log { id: "a".into(), next: 6 }),
+            [3, 1, b'a', 6, 5, 0, 0][..]
+        );
     }
 }

@@ -28,7 +28,7 @@ use crate::event::{Event, Origin};
 use crate::feed::{damaged, is_about_room, unfinished};
 use crate::rows::{self, CURSORS, Cursor, HOOKS, REMOVED, RetiredSecret, Stored, URLS};
 use crate::webhook::{Secret, check_headers};
-use crate::{Answer, Hooks, invalid, metrics, random, sources, supervisor, urls};
+use crate::{ApiResult, Hooks, invalid, metrics, random, sources, supervisor, urls};
 
 /// Answers the requests about hooks.
 pub(crate) struct HookService {
@@ -38,7 +38,7 @@ pub(crate) struct HookService {
 }
 
 /// Checks what the types of a new hook leave open.
-fn check(hook: &Hook, script: &[u8]) -> Answer<()> {
+fn check(hook: &Hook, script: &[u8]) -> ApiResult<()> {
     let known = hook.source.events();
     if let Some(event) = hook.events.iter().find(|event| !known.contains(event)) {
         let (source, event) = (&hook.source, event.name());
@@ -59,7 +59,7 @@ fn check(hook: &Hook, script: &[u8]) -> Answer<()> {
 }
 
 /// Checks that a hook may take the place of another one.
-fn check_replacement(old: &Hook, new: &AddHook) -> Answer<()> {
+fn check_replacement(old: &Hook, new: &AddHook) -> ApiResult<()> {
     let is_job = |hook: &Hook| matches!(hook.target, Target::Job { .. });
     let text = match new.should_replace {
         false => format!("a different hook is called {}; replace it with --force", old.name),
@@ -93,7 +93,7 @@ impl HookService {
     }
 
     /// Checks that this node can reach a target, and normalises a URL.
-    async fn accept(&self, target: &mut Target) -> Answer<()> {
+    async fn accept(&self, target: &mut Target) -> ApiResult<()> {
         match target {
             Target::Webhook { url } => *url = self.hooks.webhooks.accept(url).await?,
             Target::Plugin { plugin, .. } => {
@@ -110,7 +110,7 @@ impl HookService {
         Ok(())
     }
 
-    async fn add(self: Arc<Self>, _: Caller, mut add: AddHook) -> Answer<HookAdded> {
+    async fn add(self: Arc<Self>, _: Caller, mut add: AddHook) -> ApiResult<HookAdded> {
         check(&add.hook, &add.script)?;
         check_headers(&add.hook.target, &add.headers)?;
         self.accept(&mut add.hook.target).await?;
@@ -122,7 +122,7 @@ impl HookService {
         Ok(HookAdded { secret: self.secret(&stored).await? })
     }
 
-    async fn put(&self, txn: Txn, add: AddHook) -> Answer<Stored> {
+    async fn put(&self, txn: Txn, add: AddHook) -> ApiResult<Stored> {
         let (site, name) = (&self.hooks.site, &add.hook.name.clone());
         let old = txn.get(&HOOKS, name).await?;
         let is_new_source = old.as_ref().is_none_or(|old| old.hook.source != add.hook.source);
@@ -146,7 +146,7 @@ impl HookService {
         Ok(stored)
     }
 
-    async fn new_hook(&self, AddHook { hook, script, headers, .. }: AddHook) -> Answer<Stored> {
+    async fn new_hook(&self, AddHook { hook, script, headers, .. }: AddHook) -> ApiResult<Stored> {
         let site = &self.hooks.site;
         if HOOKS.scan().keys(&site.store, MAX_HOOKS).await?.len() >= MAX_HOOKS {
             let text =
@@ -162,7 +162,7 @@ impl HookService {
         Ok(Stored { hook, script, id, salt, created_ms, is_paused: false, headers, retired: None })
     }
 
-    async fn secret(&self, stored: &Stored) -> Answer<Option<SecretText>> {
+    async fn secret(&self, stored: &Stored) -> ApiResult<Option<SecretText>> {
         match stored.hook.target {
             Target::Webhook { .. } => {
                 Ok(Some(Secret::of(&self.hooks.site, &stored.salt).await?.text()))
@@ -171,7 +171,7 @@ impl HookService {
         }
     }
 
-    async fn pause(self: Arc<Self>, _: Caller, pause: PauseHook) -> Answer<Done> {
+    async fn pause(self: Arc<Self>, _: Caller, pause: PauseHook) -> ApiResult<Done> {
         let PauseHook { ref name, is_paused } = pause;
         let change = |txn: Txn| async move {
             let stored = txn.get(&HOOKS, name).await?.ok_or_else(|| rows::no_hook(name))?;
@@ -189,7 +189,11 @@ impl HookService {
         self.hooks.site.transactor().run(change).await
     }
 
-    async fn rotate(self: Arc<Self>, caller: Caller, ask: RotateHookSecret) -> Answer<HookAdded> {
+    async fn rotate(
+        self: Arc<Self>,
+        caller: Caller,
+        ask: RotateHookSecret,
+    ) -> ApiResult<HookAdded> {
         let (site, name, overlap_ms) = (&self.hooks.site, &ask.name, ask.overlap_ms);
         let rotate = |txn: Txn| async move {
             let mut stored = txn.get(&HOOKS, name).await?.ok_or_else(|| rows::no_hook(name))?;
@@ -209,7 +213,7 @@ impl HookService {
         Ok(HookAdded { secret: self.secret(&rows::find(&site.store, name).await?).await? })
     }
 
-    async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveHook) -> Answer<Removed> {
+    async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveHook) -> ApiResult<Removed> {
         let name = &remove.name;
         let remove = |txn: Txn| async move {
             // The row is not decoded, so that a damaged hook can be removed.
@@ -225,7 +229,7 @@ impl HookService {
         self.hooks.site.update(caller.request_id, remove).await
     }
 
-    async fn status(&self, stored: Stored, stats: &JobStats) -> Answer<HookStatus> {
+    async fn status(&self, stored: Stored, stats: &JobStats) -> ApiResult<HookStatus> {
         let Stored { hook, created_ms, is_paused, .. } = stored;
         let cursor = match CURSORS.get(&self.hooks.site.store, &hook.name).await {
             Err(error) if error.code == ErrorCode::InternalError => None,
@@ -252,7 +256,7 @@ impl HookService {
         })
     }
 
-    async fn list(self: Arc<Self>, _: Caller, _: ListHooks) -> Answer<HookList> {
+    async fn list(self: Arc<Self>, _: Caller, _: ListHooks) -> ApiResult<HookList> {
         let all = HOOKS.scan().all(&self.hooks.site.store).await?;
         if all.rows.is_empty() {
             return Ok(HookList { hooks: Vec::new() });
@@ -263,7 +267,7 @@ impl HookService {
         Ok(HookList { hooks: try_join_all(statuses).await? })
     }
 
-    async fn get(self: Arc<Self>, _: Caller, get: GetHook) -> Answer<HookDetails> {
+    async fn get(self: Arc<Self>, _: Caller, get: GetHook) -> ApiResult<HookDetails> {
         let site = &self.hooks.site;
         let stored = rows::find(&site.store, &get.name).await?;
         let secret = if get.should_include_secret { self.secret(&stored).await? } else { None };
@@ -274,7 +278,11 @@ impl HookService {
         Ok(HookDetails { status, script, header_names, urls, secret })
     }
 
-    async fn trigger(self: Arc<Self>, caller: Caller, trigger: TriggerHooks) -> Answer<Triggered> {
+    async fn trigger(
+        self: Arc<Self>,
+        caller: Caller,
+        trigger: TriggerHooks,
+    ) -> ApiResult<Triggered> {
         let site = &self.hooks.site;
         let data = serde_json::from_str(&trigger.data);
         let data: Value =
@@ -311,12 +319,20 @@ impl HookService {
         Ok(Triggered { dispatches })
     }
 
-    async fn create_url(self: Arc<Self>, _: Caller, create: CreateHookUrl) -> Answer<NewHookUrl> {
+    async fn create_url(
+        self: Arc<Self>,
+        _: Caller,
+        create: CreateHookUrl,
+    ) -> ApiResult<NewHookUrl> {
         let _adding = self.adding.lock().await;
         urls::create(&self.hooks.site, create).await
     }
 
-    async fn revoke_url(self: Arc<Self>, caller: Caller, revoke: RevokeHookUrl) -> Answer<Removed> {
+    async fn revoke_url(
+        self: Arc<Self>,
+        caller: Caller,
+        revoke: RevokeHookUrl,
+    ) -> ApiResult<Removed> {
         let key = &(revoke.name, revoke.id);
         let delete = |txn: Txn| async move {
             let was_deleted = txn.get(&URLS, key).await?.is_some();
@@ -345,7 +361,7 @@ impl Service for HookService {
             .on(&self, Self::rotate)
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         let count = lock(&self.hooks.health).values().filter(|of| of.has_waited_long()).count();
         // Health needs no token, so it names no hook.
         let text = format!(

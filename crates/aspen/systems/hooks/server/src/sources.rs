@@ -16,18 +16,18 @@ use aspen_part::Site;
 use tokio::time::Instant;
 
 use crate::feed::Feed;
-use crate::rows::{Place, Stored};
+use crate::rows::{SourcePosition, Stored};
 use crate::supervisor::Health;
-use crate::{Answer, BACKOFF};
+use crate::{ApiResult, BACKOFF};
 
 /// Time without a failure after which the next pause is short again.
 const STABLE: Duration = Duration::from_secs(10);
 
 /// The present end of a source, where a new hook begins.
-pub(crate) async fn end(site: &Site, source: &Source) -> Answer<Place> {
+pub(crate) async fn end(site: &Site, source: &Source) -> ApiResult<SourcePosition> {
     match source {
         Source::Manual | Source::Keys(_) | Source::Jobs(_) | Source::Repos(_) => {
-            Ok(Place::History { revision: None })
+            Ok(SourcePosition::History { revision: None })
         }
         Source::Members => members::end(site).await,
         Source::Blobs(names) => blobs::end(site, names).await,
@@ -49,7 +49,7 @@ pub(crate) async fn run(site: Site, stored: Arc<Stored>, health: Arc<Health>) {
     }
 }
 
-async fn follow(site: &Site, stored: &Arc<Stored>, health: &Arc<Health>) -> Answer<Infallible> {
+async fn follow(site: &Site, stored: &Arc<Stored>, health: &Arc<Health>) -> ApiResult<Infallible> {
     let feed = Feed::load(site, stored.clone(), health.clone());
     match &stored.hook.source {
         Source::Manual => pending().await,

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::limits::MAX_QUIET_HOOK_WAIT;
 use crate::rows::{Cursor, HOOKS, REMOVED, Stored, URLS};
-use crate::{Answer, BACKOFF, Hooks, delivery, sources};
+use crate::{ApiResult, BACKOFF, Hooks, delivery, sources};
 
 /// Without a worker, deliveries change their status in this order, so a search in this order misses none.
 const UNFINISHED: [JobStatus; 4] =
@@ -139,7 +139,7 @@ fn start_clean_up(site: Site, name: HookName, revision: Revision) -> JoinSet<()>
 
 /// Ends and removes the deliveries of a removed hook, and then deletes the row that asks for that. Their type
 /// would otherwise keep its place in the reserve of the hooks.
-async fn clean_up(site: &Site, name: &HookName, revision: Revision) -> Answer<()> {
+async fn clean_up(site: &Site, name: &HookName, revision: Revision) -> ApiResult<()> {
     end_deliveries(site, name, &UNFINISHED).await?;
     // The hook's tasks may have submitted or taken a job while they stopped.
     tokio::time::sleep(delivery::LEASE).await;
@@ -155,7 +155,7 @@ async fn clean_up(site: &Site, name: &HookName, revision: Revision) -> Answer<()
 }
 
 /// Deletes the URLs of a removed hook, and ends the limits that `job limit` has set for its deliveries.
-pub(crate) async fn clear_leftovers(site: &Site, name: &HookName) -> Answer<()> {
+pub(crate) async fn clear_leftovers(site: &Site, name: &HookName) -> ApiResult<()> {
     URLS.scan().under(name).clear(&site.store).await?;
     let (keep, none) = (SetJobRules::of(name.job_type()), Some(Limit::default()));
     let clear = SetJobRules { is_paused: Some(false), all: none, per_key: none, ..keep };
@@ -163,7 +163,7 @@ pub(crate) async fn clear_leftovers(site: &Site, name: &HookName) -> Answer<()> 
 }
 
 /// Cancels the deliveries with these statuses, or removes them if they are finished.
-async fn end_deliveries(site: &Site, name: &HookName, statuses: &[JobStatus]) -> Answer<()> {
+async fn end_deliveries(site: &Site, name: &HookName, statuses: &[JobStatus]) -> ApiResult<()> {
     for status in statuses {
         let (status, job_type) = (Some(*status), Some(name.job_type()));
         let mut next = Some(ListJobs { status, job_type, ..ListJobs::default() });

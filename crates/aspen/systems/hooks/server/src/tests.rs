@@ -130,7 +130,8 @@ async fn a_leader_that_dies_before_it_moves_the_cursor_doubles_and_loses_nothing
     let node = Node::start().await;
     node.set("app/early", "before the hook").await;
     node.ask(job_hook("h", "kv:app/*", "work")).await;
-    let first = rows::Cursor::at(rows::Place::History { revision: Some(node.revision().await) });
+    let first =
+        rows::Cursor::at(rows::SourcePosition::History { revision: Some(node.revision().await) });
     let batch = (0..200)
         .map(|number| WriteOperation::set(key(&format!("app/{number}")), number.to_string()));
     node.store().write(batch.collect()).await.unwrap();

@@ -31,7 +31,7 @@ use crate::event::{Event, Origin, text_or_base64};
 use crate::feed::backlog;
 use crate::limits::{MAX_HOOK_URL_BACKLOG, MAX_HOOK_URL_BURST};
 use crate::rows::{HOOKS, URLS, Url};
-use crate::{Answer, invalid, random, rows, unavailable};
+use crate::{ApiResult, invalid, random, rows, unavailable};
 
 const PATH: &str = "/hooks";
 /// Time between two requests after a burst.
@@ -44,14 +44,14 @@ fn digest(secret: &str) -> (blake3::Hash, String) {
 }
 
 /// The URLs of a hook.
-pub(crate) async fn list(site: &Site, name: &HookName) -> Answer<Vec<HookUrl>> {
+pub(crate) async fn list(site: &Site, name: &HookName) -> ApiResult<Vec<HookUrl>> {
     let found = URLS.scan().under(name).all(&site.store).await?.rows.into_iter();
     let urls = found.map(|row| HookUrl { id: row.key.1, expires_ms: row.value.expires_ms });
     let now = site.member.latest_wall().0;
     Ok(urls.filter(|url| now < url.expires_ms).take(MAX_HOOK_URLS).collect())
 }
 
-pub(crate) async fn create(site: &Site, create: CreateHookUrl) -> Answer<NewHookUrl> {
+pub(crate) async fn create(site: &Site, create: CreateHookUrl) -> ApiResult<NewHookUrl> {
     let CreateHookUrl { name, ttl_ms } = create;
     if ttl_ms == 0 || Duration::from_millis(ttl_ms) > MAX_HOOK_URL_LIFETIME {
         return Err(invalid("the lifetime of a URL must be more than zero and at most five years"));
@@ -126,7 +126,7 @@ fn too_many(text: &str) -> ApiError {
 
 impl Page {
     /// Checks a URL, and the rate of its hook.
-    async fn admit(&self, name: &HookName, secret: &str) -> Answer<()> {
+    async fn admit(&self, name: &HookName, secret: &str) -> ApiResult<()> {
         let (hash, id) = digest(secret);
         // Hashes compare in constant time.
         let is_valid = |row: Option<Row<_, Url>>| {
@@ -143,7 +143,7 @@ impl Page {
         if is_valid(URLS.get(store, &key).await?) { Ok(()) } else { Err(unknown()) }
     }
 
-    async fn trigger(&self, name: &str, secret: &str, body: &[u8]) -> Answer<Response> {
+    async fn trigger(&self, name: &str, secret: &str, body: &[u8]) -> ApiResult<Response> {
         let (site, name) = (&self.site, name.parse().map_err(|_| unknown())?);
         self.admit(&name, secret).await?;
         // The URLs of a removed hook are deleted some seconds later.

@@ -30,7 +30,7 @@ use zeroize::Zeroizing;
 
 use crate::addresses::{self, Allowed};
 use crate::limits::{MAX_WEBHOOK_ADDRESSES, MAX_WEBHOOK_RESPONSE_BYTES, MAX_WEBHOOK_RETRY_AFTER};
-use crate::{Answer, invalid};
+use crate::{ApiResult, invalid};
 
 /// Time to connect to one address of a host before the next one is tried.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ impl From<String> for Failure {
 /// The status of a response, and its `Retry-After`.
 type Head = (u16, Option<String>);
 
-/// What is sent. All but the headers is signed.
+/// The message to send. All but the headers is signed.
 pub(crate) struct Message<'m> {
     pub(crate) id: &'m str,
     /// The time of the attempt, in Unix seconds.
@@ -71,7 +71,7 @@ pub(crate) struct Message<'m> {
 impl Secret {
     /// Derives it from the hook's salt, which only administrators read, and the cluster's first mesh secret,
     /// which stays the same when the secret is rotated. So neither a backup nor a ticket alone reveals it.
-    pub(crate) async fn of(site: &Site, salt: &[u8]) -> Answer<Self> {
+    pub(crate) async fn of(site: &Site, salt: &[u8]) -> ApiResult<Self> {
         aspen_mesh_secret::ensure_followed(site).await?;
         Ok(Self(site.mesh.derive_key(b"aspen-webhook-v1", salt).to_vec().into()))
     }
@@ -128,7 +128,7 @@ impl Webhooks {
     }
 
     /// Checks the URL of a new hook, and returns its normal form. A host that does not resolve yet passes.
-    pub(crate) async fn accept(&self, text: &str) -> Answer<String> {
+    pub(crate) async fn accept(&self, text: &str) -> ApiResult<String> {
         let (url, host) = parse(text).map_err(invalid)?;
         if let Ok(Ok(found)) = tokio::time::timeout(CHECK_TIME, resolve(&url, &host)).await {
             self.check(&host, &found).map_err(|text| ApiError::new(ErrorCode::Forbidden, text))?;
@@ -192,7 +192,7 @@ fn pause(value: &str, now_seconds: u64) -> Option<Duration> {
 }
 
 /// Checks that headers can neither change the rest of a request nor forge its signature.
-pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> Answer<()> {
+pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> ApiResult<()> {
     const OWN: [&str; 8] = [
         "host",
         "user-agent",

@@ -50,7 +50,7 @@ pub(crate) async fn fetch(
     let get = || async { with_blobs(client, Rights::Read, &get).await.map_err(ApiError::from) };
     // A job does not wait for its cache, which may be lost for good.
     let get = || async { if is_cache { get().await } else { task.persist(&get).await } };
-    task.look_twice(get).await.map(|_| file).map_err(|error| error.message)
+    task.read_with_retry(get).await.map(|_| file).map_err(|error| error.message)
 }
 
 /// Stores a file. No key refers to its blob: a hold keeps it for a day, or until a pipeline has taken it over.

@@ -4,7 +4,7 @@
 //! The job writes to the keeper's standard output. The keeper's [`Report`] goes to its standard error.
 //!
 //! Invariant: when the keeper ends, no process of the job is left. It ends the job when the pipe closes, and so
-//! also when the worker is killed. A job that runs twice at once would be worse than one that runs again.
+//! also when the worker is killed. Running a job twice at once would be worse than running it again.
 
 mod folder;
 mod sandbox;
@@ -53,7 +53,7 @@ pub(crate) struct Launch {
     pub(crate) inputs: Vec<Input>,
     /// Where in that folder the command starts.
     pub(crate) working_dir: Option<String>,
-    /// What is kept of that folder if the job succeeds.
+    /// The files of that folder to keep if the job succeeds.
     pub(crate) outputs: Vec<Output>,
     pub(crate) user: Ids,
     pub(crate) cgroups: Option<Cgroups>,

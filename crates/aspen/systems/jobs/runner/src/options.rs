@@ -18,8 +18,8 @@ pub struct Options {
     /// The user of all jobs. Default: the worker's user, but user 65534 in the sandbox of a worker that is
     /// root.
     pub user: Option<User>,
-    /// Where the folders of jobs and unpacked images are. Default: a sandbox has its folder in memory, and the
-    /// rest is in the system's temporary folders.
+    /// The parent folder of job folders and unpacked images. Default: a sandbox has its folder in memory, and
+    /// the rest is in the system's temporary folders.
     pub work_dir: Option<PathBuf>,
     /// The limits of each job.
     pub limits: Limits,

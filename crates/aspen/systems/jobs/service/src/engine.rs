@@ -1,12 +1,12 @@
 //! The leader's task that changes jobs.
 //!
 //! In one *turn* the task takes the requests that wait, reads the rows that they need, applies them to the
-//! [`Board`], stores the result in one transaction, and then answers. So many callers share a round of
+//! [`JobTable`], stores the result in one transaction, and then answers. So many callers share a round of
 //! consensus.
 //!
 //! Invariants: each transaction compares and writes the head row, so that it fails if another leader has
-//! written since the board was loaded; an answer leaves only once the board is known to be current; after any
-//! failure the board is loaded again.
+//! written since the job table was loaded; an answer leaves only once the job table is known to be current;
+//! after any failure the job table is loaded again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -22,11 +22,11 @@ use net_disk::DiskUsage;
 use net_types::{Backoff, lock};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::board::Board;
-use crate::crew::Crew;
+use crate::job_table::JobTable;
 use crate::limits::{MAX_WAITING_JOB_REQUESTS, with_reserves};
 use crate::metrics::Snapshot;
 use crate::rows::{self, Draft, HEAD, OPEN, STORED, TYPES};
+use crate::workers::Workers;
 use crate::{Shares, Team};
 
 /// Requests of one turn, and rows that are read for them before no further request is added.
@@ -71,7 +71,7 @@ impl Slot {
         // Clients repeat a request after this code.
         let busy = |error: ApiError| ApiError::new(ErrorCode::ServiceUnavailable, error.message);
         shares
-            .ensure_room(&team, 1, "waiting requests about jobs", "Send fewer at once")
+            .check_quota(&team, 1, "waiting requests about jobs", "Send fewer at once")
             .map_err(busy)?;
         shares.count(&team, 1, true);
         Ok(Self(waiting.clone(), team))
@@ -84,7 +84,7 @@ impl Drop for Slot {
     }
 }
 
-type Apply = dyn FnOnce(&mut Board, &mut Crew) + Send + Sync;
+type Apply = dyn FnOnce(&mut JobTable, &mut Workers) + Send + Sync;
 
 /// The way to the task.
 #[derive(Default)]
@@ -92,7 +92,7 @@ pub(crate) struct Engine {
     /// Closed or absent while this node does not lead.
     commands: Mutex<Option<mpsc::Sender<Command>>>,
     waiting: Waiting,
-    /// The board after the last turn, for metrics and health.
+    /// The job table after the last turn, for metrics and health.
     pub(crate) snapshot: Mutex<Snapshot>,
     /// Rings after each turn that leaves a hook short of room.
     pub(crate) hook_is_tight: tokio::sync::Notify,
@@ -104,7 +104,7 @@ impl Engine {
         &self,
         team: Team,
         reads: Vec<Key>,
-        apply: impl FnOnce(&mut Board, &mut Crew) + Send + Sync + 'static,
+        apply: impl FnOnce(&mut JobTable, &mut Workers) + Send + Sync + 'static,
     ) -> Result<(), ApiError> {
         let command =
             Command { reads, apply: Box::new(apply), _slot: Slot::take(&self.waiting, team)? };
@@ -118,12 +118,12 @@ impl Engine {
         &self,
         team: Team,
         reads: Vec<Key>,
-        apply: impl FnOnce(&mut Board, &mut Crew) -> Result<T, ApiError> + Send + Sync + 'static,
+        apply: impl FnOnce(&mut JobTable, &mut Workers) -> Result<T, ApiError> + Send + Sync + 'static,
     ) -> Result<T, ApiError> {
         let (sender, answer) = oneshot::channel();
-        self.send(team, reads, move |board, crew| {
-            let answer = apply(board, crew);
-            crew.replies.push(reply(sender, answer));
+        self.send(team, reads, move |job_table, workers| {
+            let answer = apply(job_table, workers);
+            workers.replies.push(reply(sender, answer));
         })?;
         answer.await.unwrap_or_else(|_| Err(interrupted(true)))
     }
@@ -165,14 +165,14 @@ pub(crate) fn interrupted(may_be_stored: bool) -> ApiError {
     }
 }
 
-/// The time from loading the board to the first failure.
+/// The time from loading the job table to the first failure.
 struct Term<'s> {
     site: &'s Site,
     commands: mpsc::Receiver<Command>,
     /// Commands that have not found room in a transaction yet.
     queued: VecDeque<Command>,
-    board: Board,
-    crew: Crew,
+    job_table: JobTable,
+    workers: Workers,
     /// The revision of the head row; 0 before the first job.
     head: Revision,
     has_stored: bool,
@@ -198,33 +198,34 @@ async fn each_row<K: RowKey, V>(
 
 impl<'s> Term<'s> {
     async fn load(site: &'s Site, commands: mpsc::Receiver<Command>) -> Result<Self, ApiError> {
-        let (store, mut board) = (&site.store, Board::default());
+        let (store, mut job_table) = (&site.store, JobTable::default());
         let found = store.get(HEAD.key(&Only)?).await?;
         let head = found.item.as_ref().map_or(Revision(0), |item| item.mod_revision);
         if let Some(item) = found.item {
-            board.last_number = HEAD.row(&HEAD.key(&Only)?, item)?.value;
+            job_table.last_number = HEAD.row(&HEAD.key(&Only)?, item)?.value;
             let at = found.revision;
-            each_row(store, TYPES.scan().at(at), |row| board.load_type(row.key, row.value)).await?;
-            each_row(store, STORED.scan().at(at), |row| board.load_stored(row.value)).await?;
+            each_row(store, TYPES.scan().at(at), |row| job_table.load_type(row.key, row.value))
+                .await?;
+            each_row(store, STORED.scan().at(at), |row| job_table.load_stored(row.value)).await?;
             each_row(store, OPEN.scan().at(at), |mut row| {
                 // A copy, so that the job does not keep the memory of the whole page.
                 row.value.log_tail = Bytes::copy_from_slice(&row.value.log_tail);
-                board.load(row.value, row.bytes);
+                job_table.load(row.value, row.bytes);
             })
             .await?;
         }
         if found.revision.is_restored_since(head) {
-            board.last_number += NUMBERS_AFTER_RESTORE;
+            job_table.last_number += NUMBERS_AFTER_RESTORE;
         }
-        board.now_ms = site.member.wall().0;
-        board.renew_all();
-        let (queued, crew) = Default::default();
+        job_table.now_ms = site.member.wall().0;
+        job_table.renew_all();
+        let (queued, workers) = Default::default();
         Ok(Self {
             site,
             commands,
             queued,
-            board,
-            crew,
+            job_table,
+            workers,
             head,
             has_stored: false,
             were_requests_left_out: false,
@@ -234,38 +235,39 @@ impl<'s> Term<'s> {
     async fn serve(&mut self, engine: &Engine, storage: usize) -> Result<Infallible, ApiError> {
         let mut checked_ms = None;
         loop {
-            *lock(&engine.snapshot) = Snapshot::of(&self.board);
-            if self.board.tight_hooks().next().is_some() {
+            *lock(&engine.snapshot) = Snapshot::of(&self.job_table);
+            if self.job_table.tight_hooks().next().is_some() {
                 engine.hook_is_tight.notify_one();
             }
             let planned_ms = self.wait().await;
             let settled = self.read().await?;
-            let usual =
-                self.board.now_ms.saturating_sub(STALL_MS)..=planned_ms.saturating_add(STALL_MS);
-            self.board.now_ms = self.site.member.wall().0;
-            if !usual.contains(&self.board.now_ms) {
-                self.board.renew_all();
+            let usual = self.job_table.now_ms.saturating_sub(STALL_MS)
+                ..=planned_ms.saturating_add(STALL_MS);
+            self.job_table.now_ms = self.site.member.wall().0;
+            if !usual.contains(&self.job_table.now_ms) {
+                self.job_table.renew_all();
             }
-            if checked_ms.is_none_or(|at| self.board.now_ms.abs_diff(at) >= DISK_CHECK_MS) {
-                checked_ms = Some(self.board.now_ms);
-                let (disk, used) = (DiskUsage::of(&self.site.folder), self.board.storage_used());
-                let of_disk = disk.ok().map(|disk| self.site.store_room.limit(disk, used as u64));
-                self.board.limit_storage(storage, of_disk);
+            if checked_ms.is_none_or(|at| self.job_table.now_ms.abs_diff(at) >= DISK_CHECK_MS) {
+                checked_ms = Some(self.job_table.now_ms);
+                let (disk, used) =
+                    (DiskUsage::of(&self.site.folder), self.job_table.storage_used());
+                let of_disk = disk.ok().map(|disk| self.site.room.limit(disk, used as u64));
+                self.job_table.limit_storage(storage, of_disk);
             }
             self.apply(&settled);
             let stored = self.store().await;
-            self.crew.replies.drain(..).for_each(|reply| reply(stored.clone()));
+            self.workers.replies.drain(..).for_each(|reply| reply(stored.clone()));
             stored?;
         }
     }
 
     /// Waits until there is something to do. Returns when that should have been at the latest.
     async fn wait(&mut self) -> u64 {
-        let (last_ms, timer_ms) = (self.board.now_ms, self.board.next_timer_ms());
+        let (last_ms, timer_ms) = (self.job_table.now_ms, self.job_table.next_timer_ms());
         let now_ms = self.site.member.wall().0;
         let is_busy = !self.queued.is_empty()
-            || self.board.unsettled().next().is_some()
-            || self.crew.has_work(&self.board);
+            || self.job_table.unsettled().next().is_some()
+            || self.workers.has_work(&self.job_table);
         if is_busy || now_ms > last_ms.saturating_add(STALL_MS) {
             // The store may answer at once, and the node has other tasks.
             tokio::task::yield_now().await;
@@ -292,7 +294,7 @@ impl<'s> Term<'s> {
             keys.extend_from_slice(&command.reads);
             self.queued.push_back(command);
         }
-        let settled: Vec<u64> = self.board.unsettled().take(SETTLED).collect();
+        let settled: Vec<u64> = self.job_table.unsettled().take(SETTLED).collect();
         keys.extend(settled.iter().flat_map(|number| rows::finished(*number)));
         let mut found = BTreeMap::new();
         if !keys.is_empty() {
@@ -305,42 +307,43 @@ impl<'s> Term<'s> {
             let rows = keys.into_iter().zip(read.items);
             found.extend(rows.filter_map(|(key, item)| Some((key, item?.value))));
         }
-        self.board.draft = Draft::new(found);
+        self.job_table.draft = Draft::new(found);
         Ok(settled)
     }
 
     /// Applies what has room in the transaction.
     fn apply(&mut self, settled: &[u64]) {
-        let Self { board, crew, queued, were_requests_left_out, .. } = self;
-        // The board's own work comes first, so that a flood of requests cannot starve it. But it fills only
+        let Self { job_table, workers, queued, were_requests_left_out, .. } = self;
+        // The job table's own work comes first, so that a flood of requests cannot starve it. But it fills only
         // every second transaction, so that one team's 100,000 timers or dependents hold up no other team.
         if !*were_requests_left_out {
-            settled.iter().for_each(|number| board.settle(*number));
-            board.run_timers();
-            crew.serve(board);
+            settled.iter().for_each(|number| job_table.settle(*number));
+            job_table.run_timers();
+            workers.serve(job_table);
         }
-        *were_requests_left_out = !queued.is_empty() && !board.draft.has_room();
-        while board.draft.has_room()
+        *were_requests_left_out = !queued.is_empty() && !job_table.draft.has_room();
+        while job_table.draft.has_room()
             && let Some(command) = queued.pop_front()
         {
-            (command.apply)(board, crew);
+            (command.apply)(job_table, workers);
         }
-        crew.serve(board);
+        workers.serve(job_table);
     }
 
-    /// Stores the changes of the turn. Without changes, makes sure that the answers come from a current board.
+    /// Stores the changes of the turn. Without changes, makes sure that the answers come from a current job
+    /// table.
     async fn store(&mut self) -> Result<(), ApiError> {
         let store = &self.site.store;
-        let mut operations = std::mem::take(&mut self.board.draft).into_operations();
+        let mut operations = std::mem::take(&mut self.job_table.draft).into_operations();
         if operations.is_empty() {
-            if self.crew.replies.is_empty() {
+            if self.workers.replies.is_empty() {
                 return Ok(());
             }
             let head = store.get(HEAD.key(&Only)?).await?.item;
             let head = head.map_or(Revision(0), |item| item.mod_revision);
             return if head == self.head { Ok(()) } else { Err(superseded()) };
         }
-        operations.push(HEAD.set(&Only, &self.board.last_number)?);
+        operations.push(HEAD.set(&Only, &self.job_table.last_number)?);
         let target = CompareTarget::ModRevision { revision: self.head };
         let compares = vec![Compare { key: HEAD.key(&Only)?, relation: Relation::Equal, target }];
         let result = store.transact(Transact { compares, ..Transact::always(operations) }).await?;

@@ -1,7 +1,10 @@
-//! What a job is. Times are log time in Unix milliseconds.
+//! The definition of a job. Times are log time in Unix milliseconds.
+
+use std::time::Duration;
 
 use aspen_api::{ApiError, choice, numbers, record};
 use bytes::Bytes;
+use net_types::Backoff;
 
 use crate::limits::{
     MAX_JOB_DEPENDENCIES, MAX_JOB_KEY_BYTES, MAX_JOB_TAGS, MAX_JOB_TEXT_BYTES, MAX_JOB_VALUE_BYTES,
@@ -136,7 +139,7 @@ record! {
 
     /// A job to submit.
     pub struct NewJob {
-        /// What it does.
+        /// The job's type.
         pub job_type: JobType,
         /// Its input: JSON by convention, or empty.
         pub data: Bytes [MAX_JOB_VALUE_BYTES],
@@ -236,8 +239,8 @@ impl Policy {
     pub(crate) fn wait_ms(&self, failures: u32, seed: u64) -> u64 {
         let first = self.backoff_ms.unwrap_or(1_000);
         let longest = self.max_backoff_ms.unwrap_or(first.max(600_000));
-        let wait = first.saturating_mul(2_u64.saturating_pow(failures.saturating_sub(1)));
-        let wait = wait.min(longest);
+        let backoff = Backoff::new((Duration::from_millis(first), Duration::from_millis(longest)));
+        let wait = backoff.after(failures.saturating_sub(1)).pause().as_millis() as u64;
         // Fibonacci hashing spreads consecutive seeds evenly.
         let share = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
         wait.saturating_add((wait / 4).saturating_mul(share) / 256)

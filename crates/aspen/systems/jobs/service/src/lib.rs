@@ -2,18 +2,17 @@
 //!
 //! Users submit jobs ([`requests`]); workers take them, keep them with heartbeats and finish them ([`work`]).
 //! `aspen-worker` does both for programs. A job is a row of the store (`rows.rs`). The leader keeps the
-//! unfinished jobs in memory (`board.rs`), where one task applies all waiting requests and stores the result in
-//! one transaction (`engine.rs`).
+//! unfinished jobs in memory (`job_table.rs`), where one task applies all waiting requests and stores the
+//! result in one transaction (`engine.rs`).
 //!
 //! Invariants: a job is stored before its submit is answered; it has one attempt at a time, and only the worker
 //! of that attempt can finish it. So a job completes once. It may *run* twice, if a worker that counts as lost
 //! still works on it.
 
-mod board;
-mod crew;
 mod engine;
 mod id;
 mod job;
+mod job_table;
 pub mod limits;
 mod metrics;
 mod reads;
@@ -26,19 +25,20 @@ mod shares;
 pub mod shell;
 mod sweep;
 pub mod work;
+mod workers;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::{ApiError, ErrorCode, RequestVisitor};
+use aspen_api::{RequestVisitor, invalid};
 use aspen_part::{InvalidSetting, Part, Site};
 use clap::Args;
 
-pub use board::stored_bytes;
 pub use id::{InvalidName, JobId, JobType, Tag};
 pub use job::{
     IfFailed, Job, JobOptions, JobStatus, NewJob, Policy, Priority, Progress, Start, shortened,
 };
+pub use job_table::stored_bytes;
 pub use rights::check_order_key;
 pub use rows::{finished_job, finished_jobs, type_key};
 pub use rules::{Limit, Rate, Rules};
@@ -78,7 +78,7 @@ impl Default for Settings {
 pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
     let service = Arc::new(JobService::new(site.clone()));
     let storage = (settings.job_storage_mib as usize) << 20;
-    site.store_room.ask_for(storage as u64);
+    site.room.ask_for(storage as u64);
     let part = Part { services: vec![service.clone()], ..Part::default() }.tables(rows::TABLES);
     Ok(part.work(async move {
         let lead = async |_| {
@@ -90,10 +90,6 @@ pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
         };
         service.site.while_leading(lead).await;
     }))
-}
-
-fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 /// Visits every request of the crate, so that tests and fuzzing forget none.

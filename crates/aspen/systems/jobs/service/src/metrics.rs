@@ -3,10 +3,10 @@
 use net_metrics::Families;
 
 use crate::JobStatus;
-use crate::board::{Board, Times};
+use crate::job_table::{JobTable, Times};
 use crate::requests::TypeCounts;
 
-/// The board after a turn.
+/// The job table after a turn.
 #[derive(Default)]
 pub(crate) struct Snapshot {
     types: Vec<(TypeCounts, Times)>,
@@ -16,9 +16,9 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn of(board: &Board) -> Self {
-        let types = board.counts().zip(board.times()).collect();
-        Self { types, refused: board.refused(), complaint: board.complaint() }
+    pub(crate) fn of(job_table: &JobTable) -> Self {
+        let types = job_table.counts().zip(job_table.times()).collect();
+        Self { types, refused: job_table.refused(), complaint: job_table.complaint() }
     }
 
     pub(crate) fn collect(&self, families: &mut Families, now_ms: u64) {

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Change, Lifetime, WriteOperation};
-use aspen_api::{ApiError, Key, KeyRange, Prefix, RequestId, record};
-use aspen_table::{AnyTable, Hex, Only, RowKey, Table};
+use aspen_api::{ApiError, Key, KeyRange, Prefix, RequestId, Scope, record};
+use aspen_table::requests::{Cell, ColumnType};
+use aspen_table::{AnyTable, Column, Hex, Only, RowKey, Table};
 use bytes::Bytes;
 
 use crate::limits::{
@@ -22,10 +23,10 @@ use crate::{Job, JobStatus, JobType, Policy, Rules, Team};
 /// The newest number of a job. Every transaction compares and writes it.
 pub(crate) const HEAD: Table<Only, u64> = table("job_head", "_sys:job/head");
 /// Unfinished jobs.
-pub(crate) const OPEN: Jobs = table("open_jobs", "_sys:job/open/{}");
-const COMPLETED: Jobs = table("completed_jobs", "_sys:job/done/completed/{}");
-const FAILED: Jobs = table("failed_jobs", "_sys:job/done/failed/{}");
-const CANCELLED: Jobs = table("cancelled_jobs", "_sys:job/done/cancelled/{}");
+pub(crate) const OPEN: Jobs = job_table("open_jobs", "_sys:job/open/{}");
+const COMPLETED: Jobs = job_table("completed_jobs", "_sys:job/done/completed/{}");
+const FAILED: Jobs = job_table("failed_jobs", "_sys:job/done/failed/{}");
+const CANCELLED: Jobs = job_table("cancelled_jobs", "_sys:job/done/cancelled/{}");
 pub(crate) const DATA: Values = Table::raw("job_data", "_sys:job/data/{}");
 pub(crate) const FILES: Values = Table::raw("job_files", "_sys:job/file/{}");
 pub(crate) const RESULTS: Values = Table::raw("job_results", "_sys:job/result/{}");
@@ -34,7 +35,16 @@ pub(crate) const LOGS: Table<(Hex, Hex), Bytes> = Table::raw("job_logs", "_sys:j
 /// The numbers of jobs, by [`idempotency`].
 pub(crate) const KEYS: Table<(JobType, String), u64> = table("job_keys", "_sys:job/key/{} {}");
 /// Each type that has a job or a rule.
-pub(crate) const TYPES: Table<JobType, Kept> = table("job_types", "_sys:job/type/{}");
+pub(crate) const TYPES: Table<JobType, Kept> =
+    table::<JobType, Kept>("job_types", "_sys:job/type/{}")
+        .columns(&[
+            Column::text("job_type", |job_type, _| job_type.to_string()),
+            Column::flag("is_paused", |_, row| row.rules.is_paused),
+            Column::number("completed", |_, row| row.completed),
+            Column::number("failed", |_, row| row.failed),
+            Column::number("cancelled", |_, row| row.cancelled),
+        ])
+        .readers(Scope::Jobs, |job_type, _| job_type.as_str());
 /// Each team that has a finished job, by [`team_name`].
 pub(crate) const STORED: Table<String, Stored> = table("job_bytes", "_sys:job/bytes/{}");
 /// The answers to requests that may be repeated, by [`request`].
@@ -50,6 +60,28 @@ pub(crate) type Jobs = Table<Hex, Row>;
 /// Values by the numbers of their jobs. An empty value has no row.
 pub(crate) type Values = Table<Hex, Bytes>;
 
+const JOB_COLUMNS: &[Column<Hex, Row>] = &[
+    Column::text("id", |_, row| row.job.id.to_string()),
+    Column::text("job_type", |_, row| row.job.id.job_type.to_string()),
+    Column::new("status", ColumnType::Text, |_, row, now| {
+        Cell::text(row.job.clone().at(now.wall_ms).status.name().into())
+    }),
+    Column::number("attempts", |_, row| row.job.attempts.into()),
+    Column::optional_text("worker", |_, row| row.job.worker.clone()),
+    Column::date("created_ms", |_, row| Some(row.job.created_ms)),
+    Column::date("started_ms", |_, row| row.job.started_ms),
+    Column::date("finished_ms", |_, row| row.job.finished_ms),
+    Column::number("log_bytes", |_, row| row.job.log_bytes),
+    Column::optional_text("error", |_, row| row.job.error.clone()),
+];
+
+const fn job_table(name: &'static str, pattern: &'static str) -> Jobs {
+    table::<Hex, Row>(name, pattern)
+        .columns(JOB_COLUMNS)
+        .readers(Scope::Jobs, |_, row| row.job.id.job_type.as_str())
+        .only_if(|caller, _, row| Team::of(caller).may_use(&row.job.id.job_type, &row.team))
+}
+
 /// A table whose writes cannot fail. Requests are checked when they arrive, since one write that fails would
 /// fail all requests of its turn.
 const fn table<K, V: Wire>(name: &'static str, pattern: &'static str) -> Table<K, V> {
@@ -62,7 +94,7 @@ pub(crate) const KEEP_ANSWER_MS: u64 = 15 * 60_000;
 
 record! {
     /// The attempt that runs.
-    pub struct Hold {
+    pub struct Lease {
         /// The id of its worker.
         pub worker: u64,
         /// The worker's request that got it.
@@ -88,7 +120,7 @@ record! {
         /// The numbers of the jobs that it still waits for.
         pub awaited: Vec<u64> [MAX_JOB_DEPENDENCIES],
         /// The attempt that runs.
-        pub hold: Option<Hold>,
+        pub lease: Option<Lease>,
         /// The last attempt that its own worker has finished.
         pub finished_attempt: u32,
         /// Bytes of its data.
@@ -141,12 +173,12 @@ record! {
 }
 
 impl Row {
-    /// Its order key, as it is compared with those of other jobs.
+    /// Its order key, in the form that is compared between jobs.
     pub(crate) fn order_key(&self) -> Option<Cow<'_, str>> {
         Some(scoped(&self.job.id.job_type, &self.team, self.job.options.order_key.as_ref()?))
     }
 
-    /// Its limit key, as it is compared with those of other jobs.
+    /// Its limit key, in the form that is compared between jobs.
     pub(crate) fn limit_key(&self) -> Option<Cow<'_, str>> {
         Some(scoped(&self.job.id.job_type, &self.team, self.job.options.limit_key.as_ref()?))
     }
@@ -225,7 +257,7 @@ pub fn finished_job(change: &Change) -> Option<Job> {
     Some(JobStatus::FINAL.into_iter().find_map(of)?.1?.value.job)
 }
 
-/// The rows of one transaction: those that were read for it, and those that it changes.
+/// The rows that one transaction has read, and the rows that it changes.
 #[derive(Default)]
 pub(crate) struct Draft {
     read: BTreeMap<Key, Bytes>,

@@ -14,8 +14,8 @@ use net_types::lock;
 use prometheus::core::Collector;
 use tokio::sync::oneshot;
 
-use crate::board::{Board, Taken};
 use crate::engine::{Engine, interrupted};
+use crate::job_table::{AssignedJob, JobTable};
 use crate::limits::{
     MAX_COUNTED_JOB_BLOB_BYTES, MAX_JOB_DEPENDENCIES, MAX_JOB_LEASE, MAX_JOB_REQUEST_BYTES,
     MAX_WORKER_SLOTS, MIN_JOB_LEASE,
@@ -38,7 +38,7 @@ pub(crate) struct JobService {
     pub(crate) engine: Arc<Engine>,
 }
 
-type Answer<T> = Result<T, ApiError>;
+type ApiResult<T> = Result<T, ApiError>;
 
 /// What a request does to its team's shares.
 #[derive(Clone, Copy)]
@@ -56,7 +56,7 @@ fn team_of(caller: &Caller, job_type: Option<&JobType>) -> Team {
 }
 
 /// The team that pays for the jobs of a submit.
-fn payer(caller: &Caller, jobs: &[NewJob]) -> Answer<Team> {
+fn payer(caller: &Caller, jobs: &[NewJob]) -> ApiResult<Team> {
     let (own, named) = (Team::of(caller), jobs.first().and_then(|job| job.team.as_ref()));
     if jobs.iter().any(|job| job.team.as_ref() != named) {
         return Err(invalid("the jobs of one request belong to one team"));
@@ -70,7 +70,7 @@ fn payer(caller: &Caller, jobs: &[NewJob]) -> Answer<Team> {
     }
 }
 
-fn check(worker: &WorkerSpec) -> Answer<()> {
+fn check(worker: &WorkerSpec) -> ApiResult<()> {
     let leases = MIN_JOB_LEASE.as_millis()..=MAX_JOB_LEASE.as_millis();
     if !leases.contains(&worker.lease_ms.into()) {
         return Err(invalid("the lease of a worker lasts from one second to one hour"));
@@ -104,30 +104,31 @@ impl JobService {
         (caller, team): (&Caller, Team),
         effect: Effect,
         mut reads: Vec<Key>,
-        change: impl FnOnce(&mut Board, &Team) -> Answer<T> + Send + Sync + 'static,
-    ) -> Answer<T> {
+        change: impl FnOnce(&mut JobTable, &Team) -> ApiResult<T> + Send + Sync + 'static,
+    ) -> ApiResult<T> {
         let key = caller.request_id.map(rows::request);
         reads.extend(key.as_ref().map(|key| rows::key(&ANSWERS, key)));
         let own = team.clone();
-        let apply = move |board: &mut Board, _: &mut _| {
-            let Some(key) = key else { return change(board, &own) };
-            if let Some(first) = board.draft.get(&ANSWERS, &key)? {
+        let apply = move |job_table: &mut JobTable, _: &mut _| {
+            let Some(key) = key else { return change(job_table, &own) };
+            if let Some(first) = job_table.draft.get(&ANSWERS, &key)? {
                 return Ok(T::from_newer(first)?);
             }
-            match (board.ensure_answer(&own), effect) {
-                (Err(_), Effect::FreesRoom) => return change(board, &own),
+            match (job_table.ensure_answer(&own), effect) {
+                (Err(_), Effect::FreesRoom) => return change(job_table, &own),
                 (room, _) => room?,
             }
-            let answer = change(board, &own)?;
-            let bytes = board.draft.keep_answer(&key, &answer);
-            board.count_answer(&own, bytes);
+            let answer = change(job_table, &own)?;
+            let bytes = job_table.draft.keep_answer(&key, &answer);
+            job_table.count_answer(&own, bytes);
             Ok(answer)
         };
         self.engine.ask(team, reads, apply).await
     }
 
-    /// Checks all that needs no board. Returns the team of the jobs, and the rows of their idempotency keys.
-    async fn validate(&self, caller: &Caller, jobs: &[NewJob]) -> Answer<(Team, Vec<Key>)> {
+    /// Checks all that needs no job table. Returns the team of the jobs, and the rows of their idempotency
+    /// keys.
+    async fn validate(&self, caller: &Caller, jobs: &[NewJob]) -> ApiResult<(Team, Vec<Key>)> {
         let bytes: usize = jobs.iter().map(|job| job.data.len() + job.file.len()).sum();
         let awaited: Vec<&JobId> = jobs.iter().flat_map(|job| &job.after).collect();
         if bytes > MAX_JOB_REQUEST_BYTES || awaited.len() > MAX_JOB_DEPENDENCIES {
@@ -158,49 +159,53 @@ impl JobService {
         self: Arc<Self>,
         caller: Caller,
         check: CheckSubmit,
-    ) -> Answer<Submitted> {
+    ) -> ApiResult<Submitted> {
         let CheckSubmit { job, value_bytes } = check;
         let (team, keys) = self.validate(&caller, std::slice::from_ref(&job)).await?;
-        self.site.member.ensure_room()?;
+        self.site.member.check_disk_space()?;
         let bytes = value_bytes.min(2 * u64::from(MAX_COUNTED_JOB_BLOB_BYTES)) as usize;
-        let stand_in = self
-            .engine
-            .ask(team.clone(), keys, move |board, _| board.check_submit(&team, &job, bytes));
+        let stand_in = self.engine.ask(team.clone(), keys, move |job_table, _| {
+            job_table.check_submit(&team, &job, bytes)
+        });
         Ok(Submitted { jobs: stand_in.await.map_err(repeatable)?.into_iter().collect() })
     }
 
-    async fn submit(self: Arc<Self>, caller: Caller, submit: SubmitJobs) -> Answer<Submitted> {
+    async fn submit(self: Arc<Self>, caller: Caller, submit: SubmitJobs) -> ApiResult<Submitted> {
         let jobs = submit.jobs;
         let (team, keys) = self.validate(&caller, &jobs).await?;
-        let room = self.site.member.ensure_room();
-        self.once((&caller, team), Effect::UsesRoom, keys, |board, team| {
-            Ok(Submitted { jobs: room.and_then(|()| board.submit(team, jobs))? })
+        let room = self.site.member.check_disk_space();
+        self.once((&caller, team), Effect::UsesRoom, keys, |job_table, team| {
+            Ok(Submitted { jobs: room.and_then(|()| job_table.submit(team, jobs))? })
         })
         .await
     }
 
-    async fn get(self: Arc<Self>, caller: Caller, get: GetJob) -> Answer<JobDetails> {
+    async fn get(self: Arc<Self>, caller: Caller, get: GetJob) -> ApiResult<JobDetails> {
         reads::get(&self.site.store, &Team::of(&caller), get, || self.site.member.wall().0).await
     }
 
-    async fn list(self: Arc<Self>, caller: Caller, list: ListJobs) -> Answer<JobPage> {
+    async fn list(self: Arc<Self>, caller: Caller, list: ListJobs) -> ApiResult<JobPage> {
         reads::list(&self.site.store, &caller, list, self.site.member.wall().0).await
     }
 
-    async fn log(self: Arc<Self>, caller: Caller, read: ReadJobLog) -> Answer<JobLog> {
+    async fn log(self: Arc<Self>, caller: Caller, read: ReadJobLog) -> ApiResult<JobLog> {
         reads::log(&self.site.store, &Team::of(&caller), read, || self.site.member.wall().0).await
     }
 
-    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> Answer<Job> {
+    async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> ApiResult<Job> {
         let reads = rows::finished(cancel.id.number).into();
-        let apply = move |board: &mut Board, team: &Team| {
-            board.ensure_owner(team, &cancel.id)?;
-            board.cancel(&cancel.id, cancel.reason)
+        let apply = move |job_table: &mut JobTable, team: &Team| {
+            job_table.ensure_owner(team, &cancel.id)?;
+            job_table.cancel(&cancel.id, cancel.reason)
         };
         self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
     }
 
-    async fn cancel_many(self: Arc<Self>, caller: Caller, cancel: CancelJobs) -> Answer<Cancelled> {
+    async fn cancel_many(
+        self: Arc<Self>,
+        caller: Caller,
+        cancel: CancelJobs,
+    ) -> ApiResult<Cancelled> {
         if cancel.status.is_final() {
             return Err(invalid("only unfinished jobs can be cancelled; choose another status"));
         }
@@ -208,40 +213,45 @@ impl JobService {
         let caller =
             Caller { request_id: caller.request_id.filter(|_| !cancel.is_dry_run), ..caller };
         let own = caller.clone();
-        let apply = move |board: &mut Board, _: &Team| Ok(board.cancel_many(&own, &cancel));
+        let apply =
+            move |job_table: &mut JobTable, _: &Team| Ok(job_table.cancel_many(&own, &cancel));
         self.once((&caller, Team::of(&caller)), Effect::FreesRoom, Vec::new(), apply).await
     }
 
-    async fn set_rules(self: Arc<Self>, caller: Caller, set: SetJobRules) -> Answer<Rules> {
+    async fn set_rules(self: Arc<Self>, caller: Caller, set: SetJobRules) -> ApiResult<Rules> {
         set.all.iter().chain(&set.per_key).try_for_each(|limit| limit.validate())?;
         rights::check_rules(&Team::of(&caller), &set)?;
-        let apply = move |board: &mut Board, team: &Team| board.set_rules(team, &set);
+        let apply = move |job_table: &mut JobTable, team: &Team| job_table.set_rules(team, &set);
         self.once((&caller, Team::of(&caller)), Effect::UsesRoom, Vec::new(), apply).await
     }
 
-    async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> Answer<Job> {
+    async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> ApiResult<Job> {
         let team = Team::of(&caller);
         let after = reads::find(&self.site.store, &team, &id, 0, |_| true).await?.row.job.after;
         let reads = after.iter().chain([&id]).flat_map(|id| rows::finished(id.number)).collect();
-        self.once((&caller, team), Effect::UsesRoom, reads, move |board, team| {
-            board.retry(team, &id)
+        self.once((&caller, team), Effect::UsesRoom, reads, move |job_table, team| {
+            job_table.retry(team, &id)
         })
         .await
     }
 
-    async fn remove(self: Arc<Self>, caller: Caller, RemoveJob { id }: RemoveJob) -> Answer<Done> {
+    async fn remove(
+        self: Arc<Self>,
+        caller: Caller,
+        RemoveJob { id }: RemoveJob,
+    ) -> ApiResult<Done> {
         let reads = rows::finished(id.number).into();
-        let apply = move |board: &mut Board, team: &Team| {
-            board.ensure_owner(team, &id)?;
-            board.remove(&id, u64::MAX).map(|()| Done {})
+        let apply = move |job_table: &mut JobTable, team: &Team| {
+            job_table.ensure_owner(team, &id)?;
+            job_table.remove(&id, u64::MAX).map(|()| Done {})
         };
         self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
     }
 
-    async fn stats(self: Arc<Self>, caller: Caller, _: GetJobStats) -> Answer<JobStats> {
-        let stats = self.engine.ask(Team::of(&caller), Vec::new(), move |board, crew| {
-            let (types, workers) = (board.counts().collect(), crew.list(board));
-            Ok(JobStats { types, workers, storage_limit_bytes: board.storage_limit() as u64 })
+    async fn stats(self: Arc<Self>, caller: Caller, _: GetJobStats) -> ApiResult<JobStats> {
+        let stats = self.engine.ask(Team::of(&caller), Vec::new(), move |job_table, workers| {
+            let (types, workers) = (job_table.counts().collect(), workers.list(job_table));
+            Ok(JobStats { types, workers, storage_limit_bytes: job_table.storage_limit() as u64 })
         });
         let mut stats = stats.await.map_err(repeatable)?;
         stats.types.retain(|counts| caller.may(Role::Read, Scope::Jobs, counts.job_type.as_str()));
@@ -258,8 +268,8 @@ impl JobService {
         &self,
         (caller, worker): (&Caller, u64),
         wait_ms: u64,
-        answer: oneshot::Receiver<Answer<T>>,
-    ) -> Answer<T> {
+        answer: oneshot::Receiver<ApiResult<T>>,
+    ) -> ApiResult<T> {
         let silence = async {
             match caller.origin {
                 Origin::Mesh(peer) => self.site.mesh.silence(peer.node_id()).await,
@@ -271,25 +281,25 @@ impl JobService {
             answer = answer => answer.unwrap_or_else(|_| Err(interrupted(false))),
             () = tokio::time::sleep(reads::wait(wait_ms)), if wait_ms > 0 => Ok(T::default()),
             () = silence => {
-                self.engine.send(Team::of(caller), Vec::new(), move |_, crew| crew.forget(worker))?;
+                self.engine.send(Team::of(caller), Vec::new(), move |_, workers| workers.forget(worker))?;
                 Ok(T::default())
             }
         }
     }
 
-    async fn take(self: Arc<Self>, caller: Caller, take: TakeJobs) -> Answer<Assignments> {
+    async fn take(self: Arc<Self>, caller: Caller, take: TakeJobs) -> ApiResult<Assignments> {
         check(&take.worker)?;
         let ((sender, answer), id, wait_ms) = (oneshot::channel(), take.worker.id, take.wait_ms);
         let team = team_of(&caller, take.worker.types().next());
-        self.engine.send(team.clone(), Vec::new(), move |board, crew| {
-            crew.take(board, team, take, sender);
+        self.engine.send(team.clone(), Vec::new(), move |job_table, workers| {
+            workers.take(job_table, team, take, sender);
         })?;
         let taken = self.wait((&caller, id), wait_ms, answer).await?;
         Ok(Assignments { jobs: self.with_values(taken).await? })
     }
 
     /// Adds their data and files to jobs.
-    async fn with_values(&self, taken: Vec<Taken>) -> Answer<Vec<Assignment>> {
+    async fn with_values(&self, taken: Vec<AssignedJob>) -> ApiResult<Vec<Assignment>> {
         let keys = taken.iter().flat_map(|taken| {
             let key = |table| rows::key(table, &Hex(taken.job.id.number));
             [taken.has_data.then(|| key(&DATA)), taken.has_file.then(|| key(&FILES))]
@@ -301,40 +311,44 @@ impl JobService {
             true => values.pop().flatten().ok_or_else(|| interrupted(false)),
             false => Ok(Bytes::new()),
         };
-        let assign = |Taken { job, policy, team, keeps_place, has_data, has_file }| {
+        let assign = |AssignedJob { job, policy, team, keeps_place, has_data, has_file }| {
             let (data, file) = (next(has_data)?, next(has_file)?);
             Ok(Assignment { job, data, file, policy, team, keeps_place })
         };
         taken.into_iter().map(assign).collect()
     }
 
-    async fn keep(self: Arc<Self>, caller: Caller, keep: KeepJobs) -> Answer<Stops> {
+    async fn keep(self: Arc<Self>, caller: Caller, keep: KeepJobs) -> ApiResult<Stops> {
         check(&keep.worker)?;
         let ((sender, answer), id, wait_ms) = (oneshot::channel(), keep.worker.id, keep.wait_ms);
         let team = team_of(&caller, keep.worker.types().next());
-        self.engine.send(team.clone(), Vec::new(), move |board, crew| {
-            crew.keep(board, team, keep, sender);
+        self.engine.send(team.clone(), Vec::new(), move |job_table, workers| {
+            workers.keep(job_table, team, keep, sender);
         })?;
         Ok(Stops { stops: self.wait((&caller, id), wait_ms, answer).await.map_err(repeatable)? })
     }
 
-    async fn report(self: Arc<Self>, caller: Caller, report: ReportJob) -> Answer<Receipt> {
-        self.site.member.ensure_room()?;
+    async fn report(self: Arc<Self>, caller: Caller, report: ReportJob) -> ApiResult<Receipt> {
+        self.site.member.check_disk_space()?;
         let team = Team::of(&caller);
         let is_accepted =
-            self.engine.ask(team, Vec::new(), |board, _| board.report(report)).await?;
+            self.engine.ask(team, Vec::new(), |job_table, _| job_table.report(report)).await?;
         Ok(Receipt { is_accepted })
     }
 
-    async fn reserve(self: Arc<Self>, caller: Caller, reserve: ReserveJobBytes) -> Answer<Receipt> {
-        let apply = move |board: &mut Board, _: &mut _| board.reserve(&reserve);
+    async fn reserve(
+        self: Arc<Self>,
+        caller: Caller,
+        reserve: ReserveJobBytes,
+    ) -> ApiResult<Receipt> {
+        let apply = move |job_table: &mut JobTable, _: &mut _| job_table.reserve(&reserve);
         Ok(Receipt { is_accepted: self.engine.ask(Team::of(&caller), Vec::new(), apply).await? })
     }
 
-    async fn finish(self: Arc<Self>, caller: Caller, finish: FinishJob) -> Answer<Receipt> {
+    async fn finish(self: Arc<Self>, caller: Caller, finish: FinishJob) -> ApiResult<Receipt> {
         let attempt = finish.attempt.clone();
         let team = team_of(&caller, Some(&attempt.id.job_type));
-        if self.engine.ask(team, Vec::new(), |board, _| Ok(board.finish(finish))).await? {
+        if self.engine.ask(team, Vec::new(), |job_table, _| Ok(job_table.finish(finish))).await? {
             return Ok(Receipt { is_accepted: true });
         }
         // The request may be a repetition. A worker runs the jobs of all teams.
@@ -373,7 +387,7 @@ impl Service for JobService {
             .on(&self, Self::finish)
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         let text = lock(&self.engine.snapshot).complaint.clone();
         let text = text.filter(|_| self.engine.is_running());
         text.map(|text| HealthReason { prevents: None, text }).into_iter().collect()

@@ -142,7 +142,7 @@ impl<const LIMIT: usize> Shares<LIMIT> {
     }
 
     /// `RATE_LIMITED` unless a team may use so much more. `what` names the unit.
-    pub fn ensure_room(
+    pub fn check_quota(
         &self,
         team: &Team,
         more: usize,

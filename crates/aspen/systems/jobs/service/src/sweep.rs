@@ -49,7 +49,9 @@ pub(crate) async fn trim_hooks(service: &JobService) {
 /// Searches one page for each hook, so that no hook waits for the long search of another.
 async fn trim(service: &JobService) -> Result<(), ApiError> {
     let (engine, admins) = (&service.engine, || Team::Administrators {});
-    for (team, from) in engine.ask(admins(), Vec::new(), |board, _| Ok(board.begin_trim())).await? {
+    for (team, from) in
+        engine.ask(admins(), Vec::new(), |job_table, _| Ok(job_table.begin_trim())).await?
+    {
         let (mut ids, mut end) = (Vec::new(), u64::MAX);
         for status in [JobStatus::Completed, JobStatus::Cancelled] {
             let scan = rows::jobs(status).scan().from(&Hex(from)).limit(4 * PAGE);
@@ -61,10 +63,10 @@ async fn trim(service: &JobService) -> Result<(), ApiError> {
         end = ids.get(PAGE).map_or(end, |id| end.min(id.number));
         for id in ids.into_iter().filter(|id| id.number < end) {
             let (team, reads) = (team.clone(), rows::finished(id.number).into());
-            engine.send(admins(), reads, move |board, _| board.trim(&team, &id))?;
+            engine.send(admins(), reads, move |job_table, _| job_table.trim(&team, &id))?;
         }
-        let finish = move |board: &mut crate::board::Board, _: &mut _| {
-            board.end_trim(&team, end);
+        let finish = move |job_table: &mut crate::job_table::JobTable, _: &mut _| {
+            job_table.end_trim(&team, end);
             Ok(())
         };
         engine.ask(admins(), Vec::new(), finish).await?;
@@ -95,8 +97,8 @@ async fn sweep(
             service.engine.send(
                 Team::Administrators {},
                 rows::finished(job.id.number).into(),
-                move |board, _| {
-                    let _ = board.remove(&job.id, old_ms);
+                move |job_table, _| {
+                    let _ = job_table.remove(&job.id, old_ms);
                 },
             )?;
         }

@@ -56,7 +56,7 @@ choice! {
         } = 4,
         /// Something outside the job has ended the attempt. That counts like a lost worker.
         Crashed {
-            /// What has happened.
+            /// The error message.
             error: String [MAX_JOB_TEXT_BYTES],
         } = 5,
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_api::{Answer, ApiError, ErrorCode, Request};
+use aspen_api::{ApiError, ErrorCode, Request, StoreFuture};
 use aspen_blobs::{BlobsError, Hold, RowBlobs, large};
 use aspen_client::Client;
 use aspen_part::Site;
@@ -17,18 +17,18 @@ pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Dura
 /// A [`Client`], or the [`Site`] of a node.
 pub trait Link: Clone + Send + Sync + 'static {
     /// Carries out a request at the leader.
-    fn send<R: Request>(&self, request: R) -> impl Answer<R::Reply>;
+    fn send<R: Request>(&self, request: R) -> impl StoreFuture<R::Reply>;
 
     /// A value as a job holds it: above 1.5 MiB, a reference to a blob, which is added to `hold`. The blob
     /// counts for `team`, unless the link's token belongs to a team.
-    fn store(&self, team: Option<&str>, value: Bytes, hold: &mut Hold) -> impl Answer<Bytes>;
+    fn store(&self, team: Option<&str>, value: Bytes, hold: &mut Hold) -> impl StoreFuture<Bytes>;
 
     /// The value that a job's data, file or result stands for.
-    fn load(&self, held: Bytes) -> impl Answer<Bytes>;
+    fn load(&self, held: Bytes) -> impl StoreFuture<Bytes>;
 }
 
 impl Link for Client {
-    fn send<R: Request>(&self, request: R) -> impl Answer<R::Reply> {
+    fn send<R: Request>(&self, request: R) -> impl StoreFuture<R::Reply> {
         Client::send(self, request)
     }
 

@@ -238,7 +238,7 @@ impl Task {
 
     /// Reads a blob, and once more after a pause if no member seems to have it: a member that has just started
     /// may not know all others yet. The job's time limit stands still in the pause.
-    pub async fn look_twice<T, F: Future<Output = Result<T, ApiError>>>(
+    pub async fn read_with_retry<T, F: Future<Output = Result<T, ApiError>>>(
         &self,
         read: impl Fn() -> F,
     ) -> Result<T, ApiError> {
@@ -306,11 +306,11 @@ pub(crate) fn attend<L: Link>(
     state.held.send_modify(|held| drop(held.insert(key, shared.clone())));
     let (state, timeout_ms) = (state.clone(), assignment.policy.timeout_ms);
     async move {
-        let mut courier = Courier { link, shared, team: assignment.team.clone(), offset: 0 };
-        courier.hand_over(assignment, tasks).await;
+        let mut reporter = Reporter { link, shared, team: assignment.team.clone(), offset: 0 };
+        reporter.hand_over(assignment, tasks).await;
         let mut slot = Some(permit);
-        let (outcome, reply) = courier.follow(ended, timeout_ms, &mut slot).await;
-        let is_accepted = courier.finish(outcome).await;
+        let (outcome, reply) = reporter.follow(ended, timeout_ms, &mut slot).await;
+        let is_accepted = reporter.finish(outcome).await;
         drop(slot);
         state.held.send_modify(|held| drop(held.remove(&key)));
         let _ = reply.map(|reply| reply.send(is_accepted));
@@ -318,7 +318,7 @@ pub(crate) fn attend<L: Link>(
 }
 
 /// Tells the cluster about one attempt.
-struct Courier<L> {
+struct Reporter<L> {
     link: L,
     shared: Arc<Shared>,
     /// The team of the job.
@@ -327,7 +327,7 @@ struct Courier<L> {
     offset: u64,
 }
 
-impl<L: Link> Courier<L> {
+impl<L: Link> Reporter<L> {
     /// Gives the program the job, with its large values.
     async fn hand_over(
         &self,
@@ -353,7 +353,7 @@ impl<L: Link> Courier<L> {
         if Reference::of(held).is_none() {
             return Ok(held.clone());
         }
-        task.look_twice(|| task.persist(|| self.link.load(held.clone()))).await
+        task.read_with_retry(|| task.persist(|| self.link.load(held.clone()))).await
     }
 
     /// Reports the log until the program has finished the attempt, and the rest of the log afterwards.

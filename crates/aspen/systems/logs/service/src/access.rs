@@ -26,7 +26,7 @@ const OWN: &str = "sys/";
 
 choice! {
     /// What a client wants to do.
-    pub enum Want {
+    pub enum Intent {
         /// Read the logs whose names start so.
         Read {
             /// The start.
@@ -67,7 +67,7 @@ request! {
     /// Asks a member to let the caller's node use logs and daemons.
     pub struct OpenLogs {
         /// What for.
-        pub wants: Vec<Want> [MAX_WANTS],
+        pub wants: Vec<Intent> [MAX_WANTS],
     }
     number: family::LOG, 0;
     reply: Opened;
@@ -75,27 +75,27 @@ request! {
     needs: |open| needs(&open.wants);
 }
 
-fn needs(wants: &[Want]) -> Needs<'_> {
-    if wants.contains(&Want::Operate {}) {
+fn needs(wants: &[Intent]) -> Needs<'_> {
+    if wants.contains(&Intent::Operate {}) {
         return Needs::Admin("operate logs and daemons");
     }
     Needs::Rights(wants.iter().filter_map(right).collect())
 }
 
 /// The right that a wish needs beside a valid token.
-fn right(want: &Want) -> Option<Right<'_>> {
+fn right(want: &Intent) -> Option<Right<'_>> {
     let (role, scope, prefix) = match want {
-        Want::Read { prefix } => (Role::Read, Scope::Logs, prefix),
-        Want::Write { prefix } => (Role::Write, Scope::Logs, prefix),
-        Want::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
-        Want::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
-        Want::Operate {} | Want::Ask {} => return None,
+        Intent::Read { prefix } => (Role::Read, Scope::Logs, prefix),
+        Intent::Write { prefix } => (Role::Write, Scope::Logs, prefix),
+        Intent::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
+        Intent::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
+        Intent::Operate {} | Intent::Ask {} => return None,
     };
     // A prefix that is no text needs the right over all names.
     Some(Right::role(role, scope, prefix.as_text().unwrap_or_default()))
 }
 
-impl Want {
+impl Intent {
     /// The same with the names as logs and daemons have them: their letters may be typed in either case.
     pub(crate) fn in_lower_case(self) -> Self {
         let lower =
@@ -121,7 +121,7 @@ impl Default for Clients {
 }
 
 /// What a client may do, and until when.
-type Grants = Vec<(Want, Instant)>;
+type Grants = Vec<(Intent, Instant)>;
 
 impl Clients {
     /// Lets a node do something. `AT_CAPACITY` while too many others do.
@@ -129,9 +129,9 @@ impl Clients {
         &self,
         node: NodeId,
         team: Option<&str>,
-        wants: Vec<Want>,
+        wants: Vec<Intent>,
     ) -> Result<Opened, ApiError> {
-        let wants: Vec<Want> = wants.into_iter().map(Want::in_lower_case).collect();
+        let wants: Vec<Intent> = wants.into_iter().map(Intent::in_lower_case).collect();
         let now = Instant::now();
         self.0.admit(node, team, now + GRANT, |old| {
             let mut grants = old.unwrap_or_default();
@@ -144,10 +144,10 @@ impl Clients {
         Ok(Opened { ttl_ms: GRANT.as_millis() as u64 })
     }
 
-    fn may(&self, node: NodeId, is_enough: impl Fn(&Want) -> bool) -> bool {
+    fn may(&self, node: NodeId, is_enough: impl Fn(&Intent) -> bool) -> bool {
         let now = Instant::now();
-        let allows = |(want, until): &(Want, Instant)| {
-            *until > now && (*want == Want::Operate {} || is_enough(want))
+        let allows = |(want, until): &(Intent, Instant)| {
+            *until > now && (*want == Intent::Operate {} || is_enough(want))
         };
         self.0.read(&node, |grants| grants.iter().any(allows)) == Some(true)
     }
@@ -170,7 +170,7 @@ impl Clients {
     /// Whether a node may use a daemon.
     pub fn may_use_daemon(&self, node: NodeId, daemon: &str) -> bool {
         self.may(node, |want| match want {
-            Want::Daemons { prefix } => daemon.as_bytes().starts_with(prefix.as_bytes()),
+            Intent::Daemons { prefix } => daemon.as_bytes().starts_with(prefix.as_bytes()),
             _ => false,
         })
     }
@@ -182,14 +182,19 @@ impl Clients {
             return is_open || self.may_operate(node);
         }
         self.may(node, |want| match (want, wanted) {
-            (Want::Read { prefix }, Use::Read)
-            | (Want::Write { prefix }, Use::Append)
-            | (Want::Remove { prefix }, Use::Remove) => {
+            (Intent::Read { prefix }, Use::Read)
+            | (Intent::Write { prefix }, Use::Append)
+            | (Intent::Remove { prefix }, Use::Remove) => {
                 !log.starts_with(OWN) && log.as_bytes().starts_with(prefix.as_bytes())
             }
             _ => false,
         })
     }
+}
+
+/// Whether a log belongs to the mesh or to a daemon. Rights over logs do not cover it.
+pub fn is_internal(log: &str) -> bool {
+    log.starts_with(OWN) || log.starts_with(HISTORIES)
 }
 
 #[cfg(test)]
@@ -211,7 +216,7 @@ mod tests {
         let may = |wanted, log: &str| clients.may_use_log(node, wanted, log);
         assert!(!may(Use::Read, "clicks"));
         let wants =
-            vec![Want::Read { prefix: prefix("cl") }, Want::Daemons { prefix: prefix("c") }];
+            vec![Intent::Read { prefix: prefix("cl") }, Intent::Daemons { prefix: prefix("c") }];
         clients.admit(node, None, wants).unwrap();
         assert!(may(Use::Read, "clicks") && !may(Use::Append, "clicks") && !may(Use::Read, "c"));
         assert!(clients.may_use_daemon(node, "counter") && !clients.may_use_daemon(node, "other"));
@@ -224,11 +229,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_right_to_all_logs_opens_no_histories_and_no_lists() {
         let (clients, node) = (Clients::default(), NodeId(1));
-        let all = |want: fn(Prefix) -> Want| want(Prefix::ALL);
+        let all = |want: fn(Prefix) -> Intent| want(Prefix::ALL);
         let wants = vec![
-            all(|prefix| Want::Read { prefix }),
-            all(|prefix| Want::Write { prefix }),
-            all(|prefix| Want::Remove { prefix }),
+            all(|prefix| Intent::Read { prefix }),
+            all(|prefix| Intent::Write { prefix }),
+            all(|prefix| Intent::Remove { prefix }),
         ];
         clients.admit(node, None, wants).unwrap();
         for log in ["daemon/counter", "sys/names"] {
@@ -236,9 +241,9 @@ mod tests {
                 assert!(!clients.may_use_log(node, wanted, log), "{log}");
             }
         }
-        clients.admit(node, None, vec![Want::Operate {}]).unwrap();
+        clients.admit(node, None, vec![Intent::Operate {}]).unwrap();
         assert!(clients.may_use_log(node, Use::Remove, "daemon/counter"));
-        clients.admit(NodeId(2), None, vec![Want::Ask {}]).unwrap();
+        clients.admit(NodeId(2), None, vec![Intent::Ask {}]).unwrap();
         assert!(clients.may_ask(NodeId(2)) && !clients.may_use_log(NodeId(2), Use::Read, "clicks"));
         assert!(!clients.may_ask(NodeId(3)));
     }
@@ -248,7 +253,7 @@ mod tests {
         let (clients, node) = (Clients::default(), NodeId(1));
         for n in 0..2 * MAX_GRANTS {
             clients
-                .admit(node, None, vec![Want::Read { prefix: prefix(&format!("{n}/")) }])
+                .admit(node, None, vec![Intent::Read { prefix: prefix(&format!("{n}/")) }])
                 .unwrap();
         }
         assert!(!clients.may_use_log(node, Use::Read, "0/"));
@@ -258,7 +263,7 @@ mod tests {
 
     #[test]
     fn the_request_is_pinned() {
-        let wants = vec![Want::Read { prefix: prefix("a") }, Want::Operate {}];
+        let wants = vec![Intent::Read { prefix: prefix("a") }, Intent::Operate {}];
         assert_eq!(OpenLogs { wants }.to_bytes(), &[2, 1, 1, b'a', 5][..]);
         assert_eq!(OpenLogs::NUMBER.to_string(), "530.0");
         assert_eq!(Opened { ttl_ms: 5 }.to_bytes(), &[5][..]);

@@ -7,10 +7,10 @@ use aspen_client::{Access, Client};
 use net_daemons::Daemons;
 use net_redex::{Gate, Logs};
 
-use crate::{OpenLogs, Want};
+use crate::{Intent, OpenLogs};
 
-/// The logs and daemons of a cluster, for as long as this lives. Another member replaces one that is lost, so
-/// that readers continue and appends are repeated there.
+/// The logs and daemons of a cluster, for as long as this lives. Another member replaces a lost member, so that
+/// readers continue and appends are repeated there.
 pub struct ClusterLogs {
     logs: Logs,
     daemons: Daemons,
@@ -29,8 +29,8 @@ impl ClusterLogs {
     /// Asks all members for access and uses the first that gives it.
     ///
     /// `FORBIDDEN` if the client's token allows less than it `wants`.
-    pub async fn open(client: &Client, wants: Vec<Want>) -> Result<Self, ApiError> {
-        let wants = wants.into_iter().map(Want::in_lower_case).collect();
+    pub async fn open(client: &Client, wants: Vec<Intent>) -> Result<Self, ApiError> {
+        let wants = wants.into_iter().map(Intent::in_lower_case).collect();
         let access = Access::open(client, OpenLogs { wants }, |opened| opened.ttl_ms).await?;
         let (node, gate) = (client.node(), Gate::from(access.members()));
         let (logs, daemons) = (Logs::through(node, gate.clone()), Daemons::through(node, gate));
@@ -42,7 +42,7 @@ impl ClusterLogs {
         &self.daemons
     }
 
-    /// The member that is asked, and those that take its place if it is lost.
+    /// The member that gets the requests, and its fallbacks.
     pub fn gate(&self) -> Gate {
         self.access.members().into()
     }

@@ -23,7 +23,7 @@ mod names;
 mod options;
 mod service;
 
-pub use access::{Clients, OpenLogs, Opened, Want, each_request};
+pub use access::{Clients, Intent, OpenLogs, Opened, each_request, is_internal};
 pub use client::ClusterLogs;
 pub use names::{ListId, NAMES, StoreNames, forget_names};
 pub use options::options;

@@ -7,14 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::kv::{Change, ChangeKind, Consistency, Item, ReadChanges};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, Revision};
-use aspen_table::{AnyStore, Scan, Table, Transactor, Txn};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Revision, Scope};
+use aspen_table::{AnyStore, Column, Scan, Table, Transactor, Txn};
 use futures_util::future::BoxFuture;
 use net_redex::{Listed, LogsError, NameChange, NameChanges, NameStore};
 use tokio::sync::OnceCell;
 
+use crate::is_internal;
+
 /// The logs, by the id of their mesh and their name.
-pub const NAMES: Table<(String, String), Listed> = Table::json("logs", "_sys:log/{}/{}");
+pub const NAMES: Table<(String, String), Listed> =
+    Table::<(String, String), Listed>::json("logs", "_sys:log/{}/{}")
+        .columns(&[
+            Column::text("name", |_, log| log.name.clone()),
+            Column::text("id", |_, log| log.id.clone()),
+            Column::number("replicas", |_, log| log.members.len() as u64),
+        ])
+        .readers(Scope::Logs, |_, log| &log.name)
+        .only_if(|_, _, log| !is_internal(&log.name));
 /// Time for which one question waits for a change.
 const WAIT: Duration = Duration::from_secs(60);
 

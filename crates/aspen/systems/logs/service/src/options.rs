@@ -16,21 +16,21 @@ pub fn options(
 ) -> (net_redex::StorageOptions, net_daemons::HostOptions) {
     let (known, users) = (members.clone(), clients.clone());
     let logs: net_redex::Admission = Arc::new(move |node, want| {
-        use net_redex::Want;
+        use net_redex::Intent;
         known().contains(&node)
             || match want {
-                Want::Log(wanted, log) => users.may_use_log(node, wanted, log),
-                Want::Store => users.may_operate(node),
+                Intent::Log(wanted, log) => users.may_use_log(node, wanted, log),
+                Intent::Store => users.may_operate(node),
             }
     });
     let (known, users) = (members.clone(), clients.clone());
     let daemons: net_daemons::Admission = Arc::new(move |node, want| {
-        use net_daemons::Want;
+        use net_daemons::Intent;
         known().contains(&node)
             || match want {
-                Want::Daemon(name) => users.may_use_daemon(node, name),
-                Want::Log(wanted, log) => users.may_use_log(node, wanted, log),
-                Want::Host => users.may_operate(node),
+                Intent::Daemon(name) => users.may_use_daemon(node, name),
+                Intent::Log(wanted, log) => users.may_use_log(node, wanted, log),
+                Intent::Host => users.may_operate(node),
             }
     });
     let logs = net_redex::StorageOptions {

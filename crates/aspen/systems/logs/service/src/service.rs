@@ -28,7 +28,7 @@ impl Service for LogService {
         Routes::default().on(&Arc::new(self.clients.clone()), open)
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         // Other members have copies of the logs, so the node stays ready.
         let faults = self.faults.get().map(|faults| faults()).unwrap_or_default();
         faults.into_iter().map(|text| HealthReason { prevents: None, text }).collect()

@@ -1,10 +1,11 @@
 //! The secret of a cluster's mesh, which changes while all nodes go on working.
 //!
 //! A change has two steps. After the first one, members accept the new secret and the old one, so that clients
-//! with old tickets keep working. The second step ends the old secret, and the sessions of those who showed it.
+//! with old tickets keep working. The second step ends the old secret, and the sessions of the peers that used
+//! it.
 //!
-//! Invariants: a member says that it has a secret only once the secret is in its data folder. Who has only the
-//! old secret and is no member learns no new one, neither here nor from a backup.
+//! Invariants: a member says that it has a secret only once the secret is in its data folder. A non-member with
+//! only the old secret cannot learn a new secret, neither here nor from a backup.
 
 mod file;
 mod follow;

@@ -6,7 +6,7 @@ use aspen_api::{Kind, MemberId, Needs, family, record, request};
 const MAX_MEMBERS: usize = 1_000;
 
 record! {
-    /// Who has the mesh secret.
+    /// The state of the mesh secret on the members.
     pub struct MeshSecretState {
         /// Whether the secret before the present one is accepted too.
         pub accepts_old: bool,

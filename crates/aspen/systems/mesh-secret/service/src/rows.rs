@@ -44,7 +44,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Those of a member.
+    /// A member's keys.
     pub(crate) fn of(site: &Site) -> Self {
         let mesh = site.mesh.clone();
         let own = Box::new(move |sealed: &[u8]| mesh.open_sealed(DOMAIN, sealed));
@@ -58,8 +58,8 @@ fn random() -> Result<[u8; 32], ApiError> {
     Ok(bytes)
 }
 
-/// Seals a text for members, and for those who have the new secret. The old secret opens nothing: its holder
-/// may be the reason for the change.
+/// Seals a text for members, and for holders of the new secret. The old secret opens nothing: its holder may be
+/// the reason for the change.
 fn seal(text: &str, current: &MeshSecret, members: &[EntityId]) -> Result<String, ApiError> {
     let key = random()?;
     let mut lines = vec![

@@ -20,13 +20,13 @@ pub const MAX_PLUGIN_DESCRIPTION_BYTES: usize = 1_024;
 pub const MAX_PLUGIN_VERSIONS: usize = 5;
 /// Keys of authors that a cluster trusts.
 pub const MAX_TRUSTED_KEYS: usize = 64;
-/// See `PLUGIN_FUEL`.
+/// The most fuel that a manifest may request for a call.
 pub const MAX_PLUGIN_FUEL: u64 = 10_000_000_000;
-/// See `PLUGIN_MEMORY_BYTES`.
+/// The most memory that a manifest may request for an instance.
 pub const MAX_PLUGIN_MEMORY_BYTES: u64 = 1 << 30;
-/// See `PLUGIN_CALL_TIME`.
+/// The longest call that a manifest may request.
 pub const MAX_PLUGIN_CALL_TIME: Duration = Duration::from_secs(300);
-/// See `PLUGIN_INSTANCES`.
+/// The most instances that a manifest may request.
 pub const MAX_PLUGIN_INSTANCES: u32 = 32;
 /// Bytes of a custom request as JSON.
 pub const MAX_PLUGIN_REQUEST_BYTES: usize = 1 << 20;

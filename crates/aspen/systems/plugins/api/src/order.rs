@@ -10,13 +10,13 @@ use crate::{Dependency, Manifest};
 /// What [`resolve`] found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolution {
-    /// The plugins that can start, those that others need first.
+    /// The plugins that can start, dependencies first.
     pub order: Vec<String>,
     /// Why the others cannot, by name.
     pub problems: BTreeMap<String, Vec<String>>,
 }
 
-/// Whether a version is at least another one. What is no semantic version must be equal.
+/// Whether a version is at least another one. A version that is not a semantic version must be equal.
 fn is_at_least(version: &str, floor: &str) -> bool {
     match (Version::parse(version), Version::parse(floor)) {
         (Ok(version), Ok(floor)) => version >= floor,
@@ -57,7 +57,7 @@ pub fn resolve<'m>(plugins: impl IntoIterator<Item = &'m Manifest>) -> Resolutio
         started.insert(next.name.clone());
         found.order.push(next.name.clone());
     }
-    // What is left waits for a plugin that has problems, or in a circle.
+    // The remaining plugins wait for a plugin that has problems, or form a cycle.
     let blocked: BTreeSet<_> = found.problems.keys().cloned().collect();
     for manifest in waiting {
         let needed = manifest.dependencies.iter().filter(|needed| !needed.optional);

@@ -30,7 +30,7 @@ numbers! {
 }
 
 choice! {
-    /// What is done with an installed plugin.
+    /// A change to an installed plugin.
     pub enum Change {
         /// Nodes run it.
         Enable {} = 1,
@@ -96,7 +96,7 @@ record! {
 
     /// A count of a plugin.
     pub struct Count {
-        /// What is counted, such as `request_count`.
+        /// The counter's name, such as `request_count`.
         pub name: String [MAX_PLUGIN_NAME_BYTES],
         /// How often.
         pub value: u64,
@@ -110,7 +110,7 @@ record! {
         pub version: String [MAX_PLUGIN_NAME_BYTES],
         /// BLAKE3 of its module.
         pub wasm_hash: String [MAX_PLUGIN_NAME_BYTES],
-        /// How it is.
+        /// The plugin's state.
         pub state: State,
         /// Whether the node has tried what it was last told: the newest version serves, or `reason` says why
         /// not.
@@ -150,7 +150,7 @@ record! {
     }
 
     /// The answer to [`CallPlugin`].
-    pub struct PluginAnswer {
+    pub struct PluginReply {
         /// The plugin's [`Response`](aspen_wasm_guest_sdk::Response), as JSON.
         pub response: String [MAX_PLUGIN_PAYLOAD_BYTES],
     }
@@ -205,7 +205,7 @@ request! {
     pub struct ChangePlugin {
         /// The plugin.
         pub name: String [MAX_PLUGIN_NAME_BYTES],
-        /// What is done.
+        /// The change to make.
         pub change: Change,
     }
     number: family::PLUGIN, 1;
@@ -248,7 +248,7 @@ request! {
         pub call: Call,
     }
     number: family::PLUGIN, 5;
-    reply: PluginAnswer;
+    reply: PluginReply;
     kind: |request| request.call.kind();
     needs: |request| request.call.needs(&request.plugin);
 

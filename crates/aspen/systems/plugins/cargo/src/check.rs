@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aspen_plugin_api::Manifest;
 use aspen_plugin_module::inspect;
-use net_console::Exit;
+use net_types::Exit;
 
 use crate::project::{self, Package, SDK};
 use crate::{Failure, say};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use aspen_plugin_api::module_hash;
-use net_console::Exit;
+use net_types::Exit;
 
 use crate::Failure;
 use crate::project::{self, Package};

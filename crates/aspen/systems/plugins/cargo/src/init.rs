@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use aspen_plugin_api::Manifest;
 use clap::{Args, ValueEnum};
-use net_console::Exit;
+use net_types::Exit;
 
 use crate::{Failure, sdk};
 

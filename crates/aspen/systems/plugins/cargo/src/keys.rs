@@ -7,15 +7,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use aspen_plugin_api::{Manifest, SIGNATURE_SUFFIX, Signature, module_hash};
-use net_console::Exit;
 use net_crypto::{KeyFile, load_key_file, load_or_create};
-use net_types::EntityId;
+use net_types::{EntityId, Exit};
 use rand_core::{OsRng, RngCore};
 
 use crate::project::{self, Package};
 use crate::{Failure, say};
 
-/// Where the key of this user is.
+/// The path of this user's key.
 fn usual_key() -> Result<PathBuf, Failure> {
     let folder = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     let home = || folder("HOME").map(|home| PathBuf::from(home).join(".config"));
@@ -47,7 +46,7 @@ pub(crate) fn generate(output: Option<PathBuf>) -> Result<String, Failure> {
     Ok(key.keypair.entity_id().to_string())
 }
 
-/// What is signed: the module that was built, and plugin.json.
+/// The signed content: the module that was built, and plugin.json.
 fn signed() -> Result<(PathBuf, Vec<u8>, Manifest), Failure> {
     let folder = project::folder()?;
     let (manifest, _) = project::manifest(&folder)?;

@@ -1,6 +1,6 @@
 //! Makes, builds, checks and signs plugins: `cargo aspen-plugin VERB`.
 //!
-//! stdout has the result alone, stderr everything else. Exit codes are those of [`Exit`].
+//! stdout has the result alone, stderr everything else. [`Exit`] lists the exit codes.
 //!
 //! Invariant: every command but `init` and `keygen` works on the project of the current folder, and on the
 //! module that cargo builds for it.
@@ -18,8 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use net_console::{EXIT_CODES, Exit};
-use net_types::{EntityId, visible};
+use net_types::{EXIT_CODES, EntityId, Exit, visible};
 
 use crate::init::Init;
 
@@ -78,7 +77,7 @@ Examples:
 
 The signature is a file beside the module; \"aspen-cli plugin install\" finds it there.")]
     Sign {
-        /// The file with your key. By default the one that `keygen` creates.
+        /// The file with your key. By default the key that `keygen` creates.
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
     },

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aspen_plugin_api::Manifest;
-use net_console::Exit;
+use net_types::Exit;
 use serde_json::Value;
 
 use crate::Failure;

@@ -3,7 +3,7 @@
 /// `Cargo.toml` of the copy.
 pub(crate) const CARGO_TOML: &str = include_str!("../templates/sdk.toml");
 
-/// How it is formatted, so that `cargo fmt` leaves it as it is.
+/// The format settings, so that `cargo fmt` changes nothing.
 pub(crate) const RUSTFMT_TOML: &str = include_str!("../../../../../../rustfmt.toml");
 
 macro_rules! files {

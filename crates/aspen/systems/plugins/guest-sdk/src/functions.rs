@@ -68,7 +68,7 @@ impl Reply {
 pub struct Function {
     /// Its name.
     pub name: &'static str,
-    /// How many arguments it has. Each is an address and a length.
+    /// The number of its arguments. Each is an address and a length.
     pub arguments: usize,
     /// The permission that it needs; empty if it needs none, or if that depends on the arguments.
     pub permission: &'static str,

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::Data;
 
-/// A request. A plugin gets those that its manifest lists under `handles`.
+/// A request. A plugin gets the requests that its manifest lists under `handles`.
 ///
 /// In JSON it is the name, or an object with the name and the fields: `"Ping"`, `{"ReadKey": {"key": "a"}}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use aspen_api::{ApiError, Prefix, Revision};
 use aspen_plugin_api::limits::MAX_PLUGIN_VERSIONS;
 use aspen_plugin_api::requests::MODULE_BLOB_NAME;
 use aspen_plugin_api::{InstalledManifest, Rights};
-use aspen_table::{AnyStore, AnyTable, Digest, Only, Table, Txn, Watch};
+use aspen_table::{AnyStore, AnyTable, Column, Digest, Only, Table, Txn, Watch};
 use bytes::Bytes;
 use net_blobs::BlobHash;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,14 @@ pub(crate) const PREFIX: &str = "plugins/";
 
 /// The manifests that nodes run.
 pub(crate) const INSTALLED: Table<String, InstalledManifest> =
-    Table::json("plugins", "plugins/handlers/{}").blobs(MODULE_BLOB_NAME, module);
+    Table::<String, InstalledManifest>::json("plugins", "plugins/handlers/{}")
+        .blobs(MODULE_BLOB_NAME, module)
+        .columns(&[
+            Column::text("name", |name, _| name.clone()),
+            Column::text("version", |_, row| row.manifest.version.clone()),
+            Column::flag("is_enabled", |_, row| row.enabled),
+            Column::optional_text("description", |_, row| row.manifest.description.clone()),
+        ]);
 /// What an administrator has granted.
 const GRANTS: Table<String, Rights> = Table::json("plugin_grants", "plugins/grants/{}");
 /// How often nodes were told to load a plugin again.
@@ -37,7 +44,11 @@ pub(crate) const PURGES: Table<String, Vec<String>> =
     Table::json("plugin_purges", "plugins/purges/{}");
 /// Trusted authors, by public key.
 const AUTHORS: Table<String, AuthorRecord> =
-    Table::json("plugin_authors", "plugins/trusted-keys/{}");
+    Table::<String, AuthorRecord>::json("plugin_authors", "plugins/trusted-keys/{}").columns(&[
+        Column::text("public_key", |key, _| key.clone()),
+        Column::text("name", |_, author| author.name.clone()),
+        Column::date("added_ms", |_, author| Some(author.added_at_ms)),
+    ]);
 /// An empty row that every change rewrites.
 const GENERATION: Table<Only, Bytes> = Table::raw("plugin_generation", "plugins/generation");
 /// The revision up to which a plugin was told of events, in decimal digits that the store can compare.

@@ -1,4 +1,4 @@
-//! What is counted of a plugin, and what it logs.
+//! A plugin's counters and log.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

@@ -120,7 +120,7 @@ impl Cursor {
         let (created, changed) = installed.unwrap_or_default();
         let saved = store.get(key.clone()).await?.item;
         let saved = saved.and_then(|item| CURSORS.row(&key, item).ok()).map(|row| row.value);
-        // What was told to an earlier plugin of this name does not count.
+        // Events sent to an earlier plugin of this name do not count.
         let reached = saved.map_or(changed, |saved| Revision(saved).max(created));
         let (saved_at, has_news) = (Instant::now(), saved.is_none());
         let mut cursor = Self { key, reached, saved_at, saved: reached, has_news };

@@ -142,7 +142,7 @@ impl InstanceHost {
         Self { context, runtime: Handle::current(), registrations, lease }
     }
 
-    /// Begins a call that may use a lease, and forgets what one that failed had asked for.
+    /// Begins a call that may use a lease, and forgets the requests of a failed call.
     pub(crate) fn begin(&self, lease: Option<LeaseId>) {
         lock(&self.registrations).clear();
         *lock(&self.lease) = lease;

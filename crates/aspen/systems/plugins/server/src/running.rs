@@ -359,7 +359,7 @@ impl Running {
         CallError { code, message }
     }
 
-    /// Ends the plugin once its calls are over. After a time it ends those that still run.
+    /// Ends the plugin once its calls are over. After a timeout it ends the calls that still run.
     pub(crate) async fn end(self: Arc<Self>, within: Duration) {
         lock(&self.tasks).clear();
         if tokio::time::timeout(within, self.shut_down()).await.is_err() {

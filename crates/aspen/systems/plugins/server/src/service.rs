@@ -7,7 +7,7 @@ use std::time::Duration;
 use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 use aspen_plugin_api::requests::{
-    CallPlugin, GetPluginStates, PluginAnswer, PluginLog, PluginStates, ReadPluginLog,
+    CallPlugin, GetPluginStates, PluginLog, PluginReply, PluginStates, ReadPluginLog,
 };
 use aspen_wasm_guest_sdk::Response;
 use net_types::lock;
@@ -38,7 +38,7 @@ async fn call(
     plugins: Arc<Plugins>,
     caller: Caller,
     request: CallPlugin,
-) -> Result<PluginAnswer, ApiError> {
+) -> Result<PluginReply, ApiError> {
     check_lease(&request.call, caller.reach.as_ref())?;
     let name = request.plugin.to_string();
     let slot = plugins.slot(&name).ok_or_else(|| missing(&name))?;
@@ -53,7 +53,7 @@ async fn call(
             serde_json::to_string(&response).unwrap_or_default()
         }
     };
-    Ok(PluginAnswer { response: answer })
+    Ok(PluginReply { response: answer })
 }
 
 async fn states(
@@ -103,7 +103,7 @@ impl Service for PluginService {
         Box::pin(async {
             // A node that belongs to no cluster yet has no list of plugins. It is read later then.
             let _ = self.plugins.read().await;
-            let following = tokio::spawn(self.plugins.clone().follow());
+            let following = self.plugins.site.node.pool.spawn(self.plugins.clone().follow());
             *lock(&self.following) = Some(Task(following));
             Ok(())
         })

@@ -16,7 +16,7 @@ pub enum SignaturePolicy {
     /// Those with a valid signature, and those without one.
     #[default]
     Verify,
-    /// Only those that a trusted author has signed.
+    /// Only plugins that a trusted author has signed.
     Require,
 }
 

@@ -1,7 +1,7 @@
 //! A plugin on this node over its whole life: versions come and go, and failures are tried again.
 //!
-//! Invariants: a new version takes over only once it serves, so there is always one that answers; calls of the
-//! old version end there.
+//! Invariants: a new version takes over only once it serves, so some version always answers; calls of the old
+//! version end there.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ pub(crate) struct Slot {
     pub(crate) log: Arc<Log>,
     counts: Arc<Counts>,
     running: RwLock<Option<Arc<Running>>>,
-    /// The routes of the running version. Before there is one, those of the version that starts.
+    /// The routes of the running version. Until a version serves, the routes of the starting version.
     routes: RwLock<Routes>,
     state: Mutex<(State, String)>,
     /// What the state is about. Something newer may be wanted already.
@@ -114,7 +114,7 @@ impl Slot {
         *lock(&self.state) = (state, reason.into());
     }
 
-    /// How the plugin is.
+    /// The plugin's status.
     pub(crate) fn status(&self, name: &str) -> PluginStatus {
         let (mut state, mut reason) = lock(&self.state).clone();
         if let Some(Err(why)) = self.running().map(|running| running.health.borrow().clone())
@@ -159,7 +159,7 @@ impl Slot {
             } else {
                 let loaded = tokio::select! {
                     loaded = self.load(&site, plugin) => loaded,
-                    // What was wanted before is of no use any more.
+                    // The earlier target is obsolete.
                     Ok(()) = wanted.changed() => continue,
                 };
                 match loaded {

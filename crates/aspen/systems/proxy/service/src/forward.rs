@@ -54,7 +54,7 @@ pub(crate) struct Tunnel {
 }
 
 impl Tunnel {
-    /// Sends bytes ahead of those of the connection.
+    /// Sends bytes ahead of the connection's own bytes.
     pub(crate) async fn send(&mut self, bytes: Bytes) -> io::Result<()> {
         self.out.send(&bytes).await.map_err(|error| io::Error::other(error.to_string()))
     }
@@ -145,7 +145,7 @@ impl Forwarder {
         Err(last.into())
     }
 
-    /// The nodes to try, the last one that worked first.
+    /// The nodes to try, starting with the last node that worked.
     async fn nodes(&self) -> Result<Vec<PeerAddr>, ApiError> {
         let members = self.client.send(GetMembers { asker: None }).await?.state.nodes;
         let wanted = members.into_iter().filter(|m| self.node.is_none_or(|node| m.node_id == node));

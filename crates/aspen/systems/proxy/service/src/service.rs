@@ -146,7 +146,7 @@ async fn open(
         let text = "connections are carried by the mesh; ask with aspen-cli proxy";
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     };
-    // What was checked is what is connected to: names may change meanwhile.
+    // Connect to the addresses that were checked: a name may resolve differently later.
     let addrs = proxy.resolve(&target).await?;
     let place = proxy.places.clone().try_acquire_owned().map_err(|_| {
         let text = format!("this node carries {MAX_TUNNELS} connections already");

@@ -42,7 +42,7 @@ pub(crate) fn failed(error: BlobsError) -> S3Error {
     }
 }
 
-/// What a client says that its body is.
+/// A client's claims about its body.
 pub(crate) struct Expected {
     pub(crate) md5: Option<String>,
     pub(crate) bytes: Option<i64>,

@@ -28,7 +28,7 @@ pub(crate) enum Condition {
 
 /// What belongs to a change of an object.
 #[derive(Default)]
-pub(crate) struct With {
+pub(crate) struct ChangeOptions {
     /// What must hold too, and the error if it does not.
     pub(crate) needs: Option<(Compare, S3Error)>,
     /// Changes of other rows.
@@ -105,7 +105,7 @@ impl Catalog {
         name: &str,
         object: Option<&ObjectRow>,
         condition: Condition,
-        with: With,
+        with: ChangeOptions,
     ) -> S3Result<()> {
         let path = object_key(bucket, name)?;
         let write =

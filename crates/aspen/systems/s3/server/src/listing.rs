@@ -1,9 +1,10 @@
-//! Listing names: all that begin with a prefix, with those that share a part up to a delimiter taken together.
+//! Lists the names with a prefix, and groups names that are equal up to a delimiter.
 //!
 //! Invariants: names come in the order of their bytes, each once over all pages; a shared part counts as one
 //! name.
 
 use aspen_table::{Row, Table};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::{CommonPrefix, EncodingType};
 use s3s::{S3Result, s3_error};
 
@@ -101,15 +102,9 @@ impl Encoding {
         if !self.0 {
             return name.to_owned();
         }
-        name.bytes().fold(String::with_capacity(name.len()), |mut text, byte| {
-            match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' => {
-                    text.push(char::from(byte));
-                }
-                _ => text.push_str(&format!("%{byte:02X}")),
-            }
-            text
-        })
+        const ESCAPED: &AsciiSet =
+            &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+        utf8_percent_encode(name, ESCAPED).to_string()
     }
 
     pub(crate) fn shared(&self, shared: &[String]) -> Vec<CommonPrefix> {

@@ -33,7 +33,7 @@ impl Names {
 impl S3Host for Names {
     fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
         let name = canonical(host.split_once(':').map_or(host, |(name, _)| name));
-        // The library has recognised IP addresses, but for those of version 6 without a port.
+        // The library has recognised IP addresses, except IPv6 addresses without a port.
         if !name.contains('.') || self.0.contains(&name) {
             return Ok(VirtualHost::new(name));
         }

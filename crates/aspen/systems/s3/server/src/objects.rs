@@ -15,7 +15,7 @@ use s3s::dto::{
 use s3s::{S3Result, TrailingHeaders, s3_error};
 
 use crate::body::{Expected, receive, send};
-use crate::catalog::{Catalog, Condition, With, failed, unchanged};
+use crate::catalog::{Catalog, ChangeOptions, Condition, failed, unchanged};
 use crate::conditions::{ReadConditions, of_write, time};
 use crate::limits::MAX_S3_SMALL_BYTES;
 use crate::listing::{Encoding, Page, Query, name_of};
@@ -123,7 +123,7 @@ pub(crate) async fn put(
         checksum: received.checksum,
     };
     let condition = of_write(catalog, bucket, name, if_match, if_none_match).await?;
-    catalog.put_object(bucket, name, Some(&object), condition, With::default()).await?;
+    catalog.put_object(bucket, name, Some(&object), condition, ChangeOptions::default()).await?;
     received.hold.end().await;
     let output = PutObjectOutput { e_tag: etag(&object.etag), ..Default::default() };
     Ok(with_checksum!(output, &object))
@@ -152,7 +152,7 @@ fn check_part(number: Option<i32>) -> S3Result<()> {
     }
 }
 
-/// Whether a part of an object fits to those that a client has already (RFC 9110, section 13.1.5).
+/// Whether a part of an object matches the parts that a client has already (RFC 9110, section 13.1.5).
 fn is_unchanged(if_range: Option<&HeaderValue>, object: &ObjectRow) -> bool {
     let known = if_range.map(HeaderValue::as_bytes);
     known.is_none_or(|known| {
@@ -279,7 +279,7 @@ pub(crate) async fn copy(catalog: &Catalog, input: CopyObjectInput) -> S3Result<
     }
     object.modified_ms = catalog.now_ms();
     let changed = s3_error!(OperationAborted, "the source has changed meanwhile: copy it again");
-    let with = With { needs: Some((is_there, changed)), changes: Vec::new() };
+    let with = ChangeOptions { needs: Some((is_there, changed)), changes: Vec::new() };
     catalog.put_object(&input.bucket, &input.key, Some(&object), Condition::Any, with).await?;
     let result = CopyObjectResult {
         e_tag: etag(&object.etag),

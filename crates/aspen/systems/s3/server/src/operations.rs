@@ -12,7 +12,7 @@ use crate::options::Options;
 pub(crate) struct Operation {
     name: &'static str,
     pub(crate) action: Action,
-    /// Query parameters and headers, beside those of [`HARMLESS`].
+    /// Query parameters and headers, in addition to [`HARMLESS`].
     options: &'static [&'static [&'static str]],
 }
 

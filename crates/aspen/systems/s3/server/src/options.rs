@@ -19,7 +19,7 @@ pub(crate) struct Options<'a> {
     headers: &'a HeaderMap,
 }
 
-/// The name of an option. Those of headers have no case, in a URL neither.
+/// The name of an option. Names of headers ignore case, also in a URL.
 fn canonical(name: &str) -> Cow<'_, str> {
     match name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-")) {
         true => name.to_ascii_lowercase().into(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
 use aspen_auth::s3::{BLOB_NAME, S3Key};
-use aspen_table::{AnyTable, Hex, Table};
+use aspen_table::{AnyTable, Column, Hex, Table};
 use net_blobs::Part;
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
@@ -12,23 +12,44 @@ use serde::{Deserialize, Serialize};
 /// A bucket, and a name in it.
 pub(crate) type Path = (String, String);
 
-pub(crate) const BUCKETS: Table<String, BucketRow> = Table::json("s3_buckets", "_system:s3:b:{}");
+pub(crate) const BUCKETS: Table<String, BucketRow> =
+    Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}").columns(&[
+        Column::text("name", |name, _| name.clone()),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
-    Table::<_, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
-        .blobs(BLOB_NAME, |row| vec![row.data.hash.0]);
+    Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
+        .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
+        .columns(&[
+            Column::text("bucket", |(bucket, _), _| bucket.clone()),
+            Column::text("key", |(_, key), _| key.clone()),
+            Column::number("bytes", |_, row| row.data.bytes),
+            Column::text("etag", |_, row| row.etag.clone()),
+            Column::date("modified_ms", |_, row| Some(row.modified_ms)),
+        ]);
 /// Uploads in parts. The name is that of the object, a byte 0, and the id of the upload.
-pub(crate) const UPLOADS: Table<Path, UploadRow> = Table::json("s3_uploads", "_system:s3:u:{}/{}");
+pub(crate) const UPLOADS: Table<Path, UploadRow> =
+    Table::<Path, UploadRow>::json("s3_uploads", "_system:s3:u:{}/{}").columns(&[
+        Column::text("bucket", |(bucket, _), _| bucket.clone()),
+        Column::optional_text("key", |(_, name), _| Some(name.rsplit_once('\0')?.0.into())),
+        Column::date("created_ms", |_, row| Some(row.created_ms)),
+    ]);
 /// Parts, by the id of their upload and their number.
 pub(crate) const PARTS: Table<(String, Hex), PartRow> =
     Table::<_, PartRow>::json("s3_parts", "_system:s3:p:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0]);
 /// Access keys, which the command line writes. A key with unknown fields is refused: they may restrict it.
-pub(crate) const KEYS: Table<String, S3Key> = Table::with_codec(
+pub(crate) const KEYS: Table<String, S3Key> = Table::<String, S3Key>::with_codec(
     "s3_keys",
     "_system:s3:key:{}",
     |key| Ok(key.to_bytes()),
     |bytes| S3Key::from_bytes(bytes).map_err(|error| error.to_string()),
-);
+)
+.columns(&[
+    Column::text("access_key_id", |id, _| id.clone()),
+    Column::text("name", |_, key| key.name.clone()),
+    Column::date("created_ms", |_, key| Some(key.created_ms)),
+]);
 pub(crate) const TABLES: [&dyn AnyTable; 5] = [&BUCKETS, &OBJECTS, &UPLOADS, &PARTS, &KEYS];
 
 /// Bytes of an object's key, as S3 has it.
@@ -43,8 +64,8 @@ pub(crate) struct BucketRow {
 /// What a client says of an object beside its bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Properties {
-    /// Of Cache-Control, Content-Disposition, Content-Encoding, Content-Language, Content-Type and Expires
-    /// those that the object has, in lower case.
+    /// The object's Cache-Control, Content-Disposition, Content-Encoding, Content-Language, Content-Type and
+    /// Expires headers, with names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
     /// `x-amz-meta-*`, without that.
     pub(crate) metadata: BTreeMap<String, String>,

@@ -23,7 +23,7 @@ use s3s::dto::{
 };
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
-use crate::catalog::{Catalog, Condition, With, failed};
+use crate::catalog::{Catalog, ChangeOptions, Condition, failed};
 use crate::conditions::{of_write, time};
 use crate::gate::Gate;
 use crate::rows::{BUCKETS, BucketRow};
@@ -52,15 +52,15 @@ impl Objects {
 }
 
 type Request<T> = S3Request<T>;
-type Answer<T> = S3Result<S3Response<T>>;
+type S3Reply<T> = S3Result<S3Response<T>>;
 
-fn answer<T>(output: T) -> Answer<T> {
+fn answer<T>(output: T) -> S3Reply<T> {
     Ok(S3Response::new(output))
 }
 
 impl Objects {
     async fn delete(&self, bucket: &str, name: &str, condition: Condition) -> S3Result<()> {
-        self.catalog.put_object(bucket, name, None, condition, With::default()).await
+        self.catalog.put_object(bucket, name, None, condition, ChangeOptions::default()).await
     }
 
     /// Deletes an object of a list.
@@ -84,7 +84,7 @@ impl S3 for Objects {
     async fn create_bucket(
         &self,
         request: Request<CreateBucketInput>,
-    ) -> Answer<CreateBucketOutput> {
+    ) -> S3Reply<CreateBucketOutput> {
         let CreateBucketInput { bucket, create_bucket_configuration: asked, .. } = request.input;
         if asked.is_some_and(|asked| asked.bucket.is_some() || asked.location.is_some()) {
             return Err(s3_error!(NotImplemented, "directory buckets are not supported"));
@@ -96,7 +96,7 @@ impl S3 for Objects {
         }
     }
 
-    async fn head_bucket(&self, request: Request<HeadBucketInput>) -> Answer<HeadBucketOutput> {
+    async fn head_bucket(&self, request: Request<HeadBucketInput>) -> S3Reply<HeadBucketOutput> {
         self.catalog.ensure_bucket(&request.input.bucket).await?;
         answer(HeadBucketOutput::default())
     }
@@ -104,7 +104,7 @@ impl S3 for Objects {
     async fn get_bucket_location(
         &self,
         request: Request<GetBucketLocationInput>,
-    ) -> Answer<GetBucketLocationOutput> {
+    ) -> S3Reply<GetBucketLocationOutput> {
         self.catalog.ensure_bucket(&request.input.bucket).await?;
         let location_constraint = None::<BucketLocationConstraint>;
         answer(GetBucketLocationOutput { location_constraint })
@@ -113,7 +113,7 @@ impl S3 for Objects {
     async fn get_bucket_versioning(
         &self,
         request: Request<GetBucketVersioningInput>,
-    ) -> Answer<GetBucketVersioningOutput> {
+    ) -> S3Reply<GetBucketVersioningOutput> {
         self.catalog.ensure_bucket(&request.input.bucket).await?;
         answer(GetBucketVersioningOutput::default())
     }
@@ -121,7 +121,7 @@ impl S3 for Objects {
     async fn delete_bucket(
         &self,
         request: Request<DeleteBucketInput>,
-    ) -> Answer<DeleteBucketOutput> {
+    ) -> S3Reply<DeleteBucketOutput> {
         let bucket = request.input.bucket;
         let row = self.catalog.ensure_bucket(&bucket).await?;
         self.catalog.ensure_empty(&bucket).await?;
@@ -135,7 +135,7 @@ impl S3 for Objects {
         answer(DeleteBucketOutput {})
     }
 
-    async fn list_buckets(&self, _: Request<ListBucketsInput>) -> Answer<ListBucketsOutput> {
+    async fn list_buckets(&self, _: Request<ListBucketsInput>) -> S3Reply<ListBucketsOutput> {
         let rows = BUCKETS.scan().all(&self.catalog.0).await.and_then(Page::complete);
         let buckets = rows.map_err(failed)?.into_iter().map(|row| Bucket {
             name: Some(row.key),
@@ -145,13 +145,13 @@ impl S3 for Objects {
         answer(ListBucketsOutput { buckets: Some(buckets.collect()), ..Default::default() })
     }
 
-    async fn put_object(&self, request: Request<PutObjectInput>) -> Answer<PutObjectOutput> {
+    async fn put_object(&self, request: Request<PutObjectInput>) -> S3Reply<PutObjectOutput> {
         let blobs = self.storing(&request).await;
         let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
         answer(objects::put(&self.catalog, &blobs, request.input, trailers, transfer).await?)
     }
 
-    async fn get_object(&self, request: Request<GetObjectInput>) -> Answer<GetObjectOutput> {
+    async fn get_object(&self, request: Request<GetObjectInput>) -> S3Reply<GetObjectOutput> {
         let (transfer, if_range) =
             (self.transfer(&request), request.headers.get(IF_RANGE).cloned());
         answer(
@@ -159,26 +159,26 @@ impl S3 for Objects {
         )
     }
 
-    async fn head_object(&self, request: Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
+    async fn head_object(&self, request: Request<HeadObjectInput>) -> S3Reply<HeadObjectOutput> {
         answer(objects::head(&self.catalog, request.input).await?)
     }
 
     async fn get_object_tagging(
         &self,
         request: Request<GetObjectTaggingInput>,
-    ) -> Answer<GetObjectTaggingOutput> {
+    ) -> S3Reply<GetObjectTaggingOutput> {
         self.catalog.object(&request.input.bucket, &request.input.key).await?;
         answer(GetObjectTaggingOutput { tag_set: Vec::new(), version_id: None })
     }
 
-    async fn copy_object(&self, request: Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {
+    async fn copy_object(&self, request: Request<CopyObjectInput>) -> S3Reply<CopyObjectOutput> {
         answer(objects::copy(&self.catalog, request.input).await?)
     }
 
     async fn delete_object(
         &self,
         request: Request<DeleteObjectInput>,
-    ) -> Answer<DeleteObjectOutput> {
+    ) -> S3Reply<DeleteObjectOutput> {
         let DeleteObjectInput { bucket, key, if_match, .. } = request.input;
         let condition = of_write(&self.catalog, &bucket, &key, if_match.as_ref(), None).await?;
         self.delete(&bucket, &key, condition).await?;
@@ -188,7 +188,7 @@ impl S3 for Objects {
     async fn delete_objects(
         &self,
         request: Request<DeleteObjectsInput>,
-    ) -> Answer<DeleteObjectsOutput> {
+    ) -> S3Reply<DeleteObjectsOutput> {
         let DeleteObjectsInput { bucket, delete, .. } = request.input;
         if delete.objects.len() > MAX_DELETED {
             return Err(s3_error!(MalformedXML, "a request deletes {MAX_DELETED} objects at most"));
@@ -217,25 +217,25 @@ impl S3 for Objects {
         answer(output)
     }
 
-    async fn list_objects(&self, request: Request<ListObjectsInput>) -> Answer<ListObjectsOutput> {
+    async fn list_objects(&self, request: Request<ListObjectsInput>) -> S3Reply<ListObjectsOutput> {
         answer(objects::list(&self.catalog, request.input).await?)
     }
 
     async fn list_objects_v2(
         &self,
         request: Request<ListObjectsV2Input>,
-    ) -> Answer<ListObjectsV2Output> {
+    ) -> S3Reply<ListObjectsV2Output> {
         answer(objects::list_v2(&self.catalog, request.input).await?)
     }
 
     async fn create_multipart_upload(
         &self,
         request: Request<CreateMultipartUploadInput>,
-    ) -> Answer<CreateMultipartUploadOutput> {
+    ) -> S3Reply<CreateMultipartUploadOutput> {
         answer(uploads::create(&self.catalog, request.input).await?)
     }
 
-    async fn upload_part(&self, request: Request<UploadPartInput>) -> Answer<UploadPartOutput> {
+    async fn upload_part(&self, request: Request<UploadPartInput>) -> S3Reply<UploadPartOutput> {
         let blobs = self.storing(&request).await;
         let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
         answer(uploads::put_part(&self.catalog, &blobs, request.input, trailers, transfer).await?)
@@ -244,7 +244,7 @@ impl S3 for Objects {
     async fn upload_part_copy(
         &self,
         request: Request<UploadPartCopyInput>,
-    ) -> Answer<UploadPartCopyOutput> {
+    ) -> S3Reply<UploadPartCopyOutput> {
         let (transfer, blobs) = (self.transfer(&request), self.storing(&request).await);
         answer(uploads::copy_part(&self.catalog, &blobs, request.input, transfer).await?)
     }
@@ -252,7 +252,7 @@ impl S3 for Objects {
     async fn complete_multipart_upload(
         &self,
         request: Request<CompleteMultipartUploadInput>,
-    ) -> Answer<CompleteMultipartUploadOutput> {
+    ) -> S3Reply<CompleteMultipartUploadOutput> {
         let blobs = self.storing(&request).await;
         answer(uploads::complete(self.catalog.clone(), blobs, request.input).await?)
     }
@@ -260,19 +260,19 @@ impl S3 for Objects {
     async fn abort_multipart_upload(
         &self,
         request: Request<AbortMultipartUploadInput>,
-    ) -> Answer<AbortMultipartUploadOutput> {
+    ) -> S3Reply<AbortMultipartUploadOutput> {
         uploads::abort(&self.catalog, request.input).await?;
         answer(AbortMultipartUploadOutput::default())
     }
 
-    async fn list_parts(&self, request: Request<ListPartsInput>) -> Answer<ListPartsOutput> {
+    async fn list_parts(&self, request: Request<ListPartsInput>) -> S3Reply<ListPartsOutput> {
         answer(uploads::list_parts(&self.catalog, request.input).await?)
     }
 
     async fn list_multipart_uploads(
         &self,
         request: Request<ListMultipartUploadsInput>,
-    ) -> Answer<ListMultipartUploadsOutput> {
+    ) -> S3Reply<ListMultipartUploadsOutput> {
         answer(uploads::list(&self.catalog, request.input).await?)
     }
 }

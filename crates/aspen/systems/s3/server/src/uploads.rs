@@ -21,7 +21,7 @@ use s3s::{S3Result, TrailingHeaders, s3_error};
 use tokio::time::timeout;
 
 use crate::body::{self, Expected, receive, send, store};
-use crate::catalog::{Catalog, With, exists, failed};
+use crate::catalog::{Catalog, ChangeOptions, exists, failed};
 use crate::conditions::{ReadConditions, of_write, time};
 use crate::limits::S3_JOIN_PATIENCE;
 use crate::listing::{Encoding, Query, name_of};
@@ -295,7 +295,7 @@ impl Upload {
         let parts = numbers.iter().take(DELETED_AT_ONCE);
         let parts = parts.map(|number| PARTS.delete(&(id.to_owned(), Hex(*number as u64))));
         let changes: Result<_, _> = parts.chain([UPLOADS.delete(&key)]).collect();
-        let with = With { needs, changes: changes.map_err(failed)? };
+        let with = ChangeOptions { needs, changes: changes.map_err(failed)? };
         catalog.put_object(bucket, name, Some(&object), condition, with).await?;
         hold.end().await;
         PARTS.scan().under(&id.to_owned()).clear(&catalog.0).await.map_err(failed)?;

@@ -1,13 +1,27 @@
 //! The tables of schedules.
 
-use aspen_api::{ApiError, record};
+use aspen_api::{ApiError, Scope, record};
 use aspen_jobs::{NewJob, Start, Tag, Team};
-use aspen_table::{AnyTable, Table, Txn};
+use aspen_table::{AnyTable, Column, Table, Txn};
 use bytes::Bytes;
 
 use crate::{Overlap, Schedule};
 
-pub(crate) const SCHEDULES: Table<Tag, Stored> = Table::new("schedules", "_sys:schedule/spec/{}");
+pub(crate) const SCHEDULES: Table<Tag, Stored> =
+    Table::<Tag, Stored>::new("schedules", "_sys:schedule/spec/{}")
+        .columns(&[
+            Column::text("name", |name, _| name.to_string()),
+            Column::text("when", |_, row| row.schedule.spec.when.to_string()),
+            Column::text("job_type", |_, row| row.schedule.spec.job_type.to_string()),
+            Column::flag("is_paused", |_, row| row.schedule.is_paused),
+            Column::date("next_ms", |_, row| row.schedule.next_ms),
+            Column::number("runs", |_, row| row.schedule.runs),
+            Column::number("skipped", |_, row| row.schedule.skipped),
+            Column::number("missed", |_, row| row.schedule.missed),
+            Column::optional_text("error", |_, row| row.schedule.error.clone()),
+        ])
+        .readers(Scope::Jobs, |_, row| row.schedule.spec.job_type.as_str())
+        .only_if(|caller, _, row| Team::of(caller).may_use(&row.schedule.spec.job_type, &row.team));
 /// The values of a schedule's jobs. They have rows of their own, as they may refer to blobs.
 pub(crate) const DATA: Table<Tag, Bytes> = Table::raw("schedule_data", "_sys:schedule/data/{}");
 pub(crate) const FILES: Table<Tag, Bytes> = Table::raw("schedule_files", "_sys:schedule/file/{}");

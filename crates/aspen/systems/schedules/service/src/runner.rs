@@ -29,9 +29,9 @@ pub(crate) async fn run(site: &Site, metrics: &Metrics) {
 }
 
 /// When each schedule is to be looked at.
-struct Agenda<'m>(BTreeMap<Tag, u64>, Watched<'m>);
+struct DueTimes<'m>(BTreeMap<Tag, u64>, Watched<'m>);
 
-impl Agenda<'_> {
+impl DueTimes<'_> {
     fn note(&mut self, name: Tag, schedule: Option<Schedule>, now_ms: u64) {
         self.1.note(&name, schedule.as_ref());
         let next_ms = schedule.filter(|schedule| !schedule.is_paused).and_then(|schedule| {
@@ -65,10 +65,10 @@ impl Agenda<'_> {
 
 /// Reads all schedules, and then waits for their times and for changes. Returns if the clock is set back.
 async fn follow(site: &Site, metrics: &Metrics) {
-    let mut agenda = Agenda(BTreeMap::new(), metrics.watch());
+    let mut due_times = DueTimes(BTreeMap::new(), metrics.watch());
     let (mut watch, mut now_ms) = (SCHEDULES.watch(&site.store), site.member.wall().0);
     loop {
-        let next_ms = agenda.0.values().min();
+        let next_ms = due_times.0.values().min();
         let wait_ms = next_ms.map(|next_ms| next_ms.saturating_sub(site.member.wall().0));
         let due = sleep(Duration::from_millis(wait_ms.unwrap_or(0).min(CLOCK_CHECK_MS)));
         let update = tokio::select! {
@@ -82,16 +82,16 @@ async fn follow(site: &Site, metrics: &Metrics) {
         }
         match update {
             Some(Update::Reset) => {
-                drop(agenda);
-                agenda = Agenda(BTreeMap::new(), metrics.watch());
+                drop(due_times);
+                due_times = DueTimes(BTreeMap::new(), metrics.watch());
             }
             Some(Update::Rows(rows)) => {
                 for (name, row) in rows {
-                    agenda.note(name, row.map(|row| row.value.schedule), now_ms);
+                    due_times.note(name, row.map(|row| row.value.schedule), now_ms);
                 }
             }
             Some(Update::Failed(error)) => tracing::info!(%error, "schedules cannot be read"),
-            Some(Update::Current(_)) | None => agenda.start_due(site, now_ms).await,
+            Some(Update::Current(_)) | None => due_times.start_due(site, now_ms).await,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aspen_api::cluster::Done;
 use aspen_api::codec::Wire;
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, Role, Scope, family};
+use aspen_api::{ApiError, ErrorCode, Role, Scope, family, invalid};
 use aspen_jobs::limits::{
     DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS, MAX_JOB_TAGS, MAX_JOB_TEXT_BYTES,
 };
@@ -31,14 +31,10 @@ use crate::{
 /// same room.
 pub(crate) struct ScheduleService(pub(crate) Site, pub(crate) Arc<Metrics>, pub(crate) Mutex<()>);
 
-type Answer<T> = Result<T, ApiError>;
-
-fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
-}
+type ApiResult<T> = Result<T, ApiError>;
 
 /// Fails if a schedule is another team's, and its type does not show that the caller may use it.
-fn check_owner(caller: &Caller, stored: &Stored) -> Answer<()> {
+fn check_owner(caller: &Caller, stored: &Stored) -> ApiResult<()> {
     let spec = &stored.schedule.spec;
     if Team::of(caller).may_use(&spec.job_type, &stored.team) {
         return Ok(());
@@ -51,7 +47,7 @@ fn check_owner(caller: &Caller, stored: &Stored) -> Answer<()> {
 }
 
 /// A schedule whose jobs the caller may use.
-async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> Answer<Option<Stored>> {
+async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Option<Stored>> {
     match rows::read(txn, name).await? {
         Some(stored)
             if !caller.may(Role::Write, Scope::Jobs, stored.schedule.spec.job_type.as_str()) =>
@@ -66,7 +62,7 @@ async fn read(txn: &Txn, caller: &Caller, name: &Tag) -> Answer<Option<Stored>> 
     }
 }
 
-async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> Answer<Stored> {
+async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> ApiResult<Stored> {
     let missing = || ApiError::new(ErrorCode::NotFound, format!("there is no schedule {name}"));
     let stored = read(txn, caller, name).await?.ok_or_else(missing)?;
     check_owner(caller, &stored).map(|()| stored)
@@ -74,7 +70,7 @@ async fn find(txn: &Txn, caller: &Caller, name: &Tag) -> Answer<Stored> {
 
 impl ScheduleService {
     /// Fails unless a team has room for a schedule of so many bytes, in place of one with the same name.
-    async fn ensure_room(&self, team: &Team, name: &Tag, bytes: u64) -> Answer<()> {
+    async fn check_quota(&self, team: &Team, name: &Tag, bytes: u64) -> ApiResult<()> {
         let (mut counts, mut sizes) =
             (Shares::<MAX_SCHEDULES>::default(), Shares::<DEFAULT_JOB_STORAGE_BYTES>::default());
         let limit = self.0.others.ask(&GetJobStats {}).await?.storage_limit_bytes;
@@ -88,12 +84,12 @@ impl ScheduleService {
             counts.count(&row.team, 1, true);
             sizes.count(&row.team, row.bytes as usize, true);
         }
-        counts.ensure_room(team, is_new.into(), "schedules", "Remove one first")?;
+        counts.check_quota(team, is_new.into(), "schedules", "Remove one first")?;
         let advice = "Remove a schedule, send less data, or ask for a higher --job-storage-mib";
-        sizes.ensure_room(team, bytes as usize, "bytes in other schedules", advice)
+        sizes.check_quota(team, bytes as usize, "bytes in other schedules", advice)
     }
 
-    async fn set(self: Arc<Self>, caller: Caller, set: SetSchedule) -> Answer<Schedule> {
+    async fn set(self: Arc<Self>, caller: Caller, set: SetSchedule) -> ApiResult<Schedule> {
         let spec = &set.spec;
         if spec.name.as_str().len() > MAX_SCHEDULE_NAME_BYTES
             || spec.options.tags.len() >= MAX_JOB_TAGS
@@ -108,7 +104,7 @@ impl ScheduleService {
         self.0.transactor().run(|txn| self.store(txn, &caller, &set)).await
     }
 
-    async fn store(&self, txn: Txn, caller: &Caller, set: &SetSchedule) -> Answer<Schedule> {
+    async fn store(&self, txn: Txn, caller: &Caller, set: &SetSchedule) -> ApiResult<Schedule> {
         let (SetSchedule { spec, data, file }, team) = (set, Team::of(caller));
         let first_ms = Calendar::new(&spec.when).map_err(invalid)?.after(self.0.member.wall().0);
         let old = read(&txn, caller, &spec.name).await?;
@@ -123,7 +119,7 @@ impl ScheduleService {
         let row_bytes = spec.to_bytes().len() + MAX_JOB_TEXT_BYTES;
         let bytes = (row_bytes + stored_bytes(data) + stored_bytes(file)) as u64;
         if old.as_ref().is_none_or(|old| old.team != team || old.bytes < bytes) {
-            self.ensure_room(&team, &spec.name, bytes).await?;
+            self.check_quota(&team, &spec.name, bytes).await?;
         }
         let (name, spec) = (&spec.name, spec.clone());
         let schedule = match old {
@@ -140,11 +136,11 @@ impl ScheduleService {
         Ok(stored.schedule)
     }
 
-    async fn get(self: Arc<Self>, caller: Caller, get: GetSchedule) -> Answer<Schedule> {
+    async fn get(self: Arc<Self>, caller: Caller, get: GetSchedule) -> ApiResult<Schedule> {
         Ok(find(&self.0.transactor().begin(), &caller, &get.name).await?.schedule)
     }
 
-    async fn list(self: Arc<Self>, caller: Caller, list: ListSchedules) -> Answer<SchedulePage> {
+    async fn list(self: Arc<Self>, caller: Caller, list: ListSchedules) -> ApiResult<SchedulePage> {
         let scan = SCHEDULES.scan().continuing(list.after.as_ref()).limit(MAX_LISTED_SCHEDULES);
         let page = scan.page(&self.0.store).await?;
         let (after, team) = (page.next.clone(), Team::of(&caller));
@@ -156,7 +152,7 @@ impl ScheduleService {
         Ok(SchedulePage { schedules: own.map(|stored| stored.schedule).collect(), after })
     }
 
-    async fn pause(self: Arc<Self>, caller: Caller, pause: PauseSchedule) -> Answer<Schedule> {
+    async fn pause(self: Arc<Self>, caller: Caller, pause: PauseSchedule) -> ApiResult<Schedule> {
         let (caller, name, now_ms) = (&caller, &pause.name, self.0.member.wall().0);
         let change = |txn| async move {
             let mut stored = find(&txn, caller, name).await?;
@@ -172,7 +168,7 @@ impl ScheduleService {
         self.0.transactor().run(change).await
     }
 
-    async fn run(self: Arc<Self>, caller: Caller, run: RunSchedule) -> Answer<Admitted> {
+    async fn run(self: Arc<Self>, caller: Caller, run: RunSchedule) -> ApiResult<Admitted> {
         let txn = self.0.transactor().begin();
         let stored = find(&txn, &caller, &run.name).await?;
         let request = caller
@@ -181,7 +177,7 @@ impl ScheduleService {
         runner::submit(&self.0, stored.job(&txn, self.0.member.wall().0, request).await?).await
     }
 
-    async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveSchedule) -> Answer<Done> {
+    async fn remove(self: Arc<Self>, caller: Caller, remove: RemoveSchedule) -> ApiResult<Done> {
         let (caller, name) = (&caller, &remove.name);
         let remove = |txn| async move {
             find(&txn, caller, name).await?;

@@ -1,5 +1,5 @@
 //! Arguments of a call, read as leniently as Vault reads them: a number may be text, and a list may be one text
-//! with commas. To read an argument is to promise that the call obeys it ([`Given`]).
+//! with commas. To read an argument is to promise that the call obeys it ([`CallArguments`]).
 //!
 //! Only a missing argument and `null` mean the default. An empty text is `false`, 0 or an empty list.
 
@@ -9,9 +9,9 @@ use data_encoding::BASE64_MIME_PERMISSIVE;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
+use crate::call_arguments::{Read, is_unset};
 use crate::failure::invalid;
-use crate::given::{Read, is_unset};
-use crate::{Failure, Given};
+use crate::{CallArguments, Failure};
 
 /// Longest time that an argument can name: 100 years.
 const MAX_SECONDS: u64 = 100 * 365 * 86_400;
@@ -19,7 +19,7 @@ const MAX_SECONDS: u64 = 100 * 365 * 86_400;
 /// The arguments of a call, or of one item of a batch.
 #[derive(Clone, Copy)]
 pub(crate) struct Arguments<'c> {
-    given: &'c Given,
+    given: &'c CallArguments,
     own: &'c Map<String, Value>,
     /// The arguments of the call, which hold for an item that lacks them.
     outer: Option<&'c Map<String, Value>>,
@@ -32,7 +32,7 @@ impl std::fmt::Debug for Arguments<'_> {
 }
 
 impl<'c> Arguments<'c> {
-    pub(crate) fn new(given: &'c Given, own: &'c Map<String, Value>) -> Self {
+    pub(crate) fn new(given: &'c CallArguments, own: &'c Map<String, Value>) -> Self {
         Self { given, own, outer: None }
     }
 
@@ -311,7 +311,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::given::tests::given;
+    use crate::call_arguments::tests::given;
 
     #[test]
     fn times_are_numbers_or_text_with_units() {

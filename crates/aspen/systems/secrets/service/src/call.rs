@@ -6,7 +6,7 @@ use aspen_api::{Kind, Needs, SecretText, family, numbers, record, request};
 use crate::limits::{MAX_JSON_BYTES, MAX_PATH_BYTES};
 
 numbers! {
-    /// What is done with a path. HTTP has a method for each: `GET`, `POST` or `PUT`, `PATCH`, `DELETE`, `LIST`.
+    /// An operation on a path. HTTP has a method for each: `GET`, `POST` or `PUT`, `PATCH`, `DELETE`, `LIST`.
     pub enum Operation {
         /// Reads it.
         Read = 1,

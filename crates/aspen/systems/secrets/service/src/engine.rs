@@ -104,7 +104,7 @@ pub(crate) enum Reply {
 pub(crate) struct Failure {
     /// The HTTP status: 400 for a wrong argument, 404 for a missing path, 500 or 503 if the store fails.
     pub(crate) status: u16,
-    /// What is wrong; empty for a missing path, as Vault has it.
+    /// The error message; empty for a missing path, as Vault has it.
     pub(crate) text: String,
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn unsupported() -> Failure {
     Failure { status: 405, text: "unsupported operation".to_owned() }
 }
 
-/// What was stored cannot be read, or the system has no random bytes.
+/// Stored data cannot be read, or the system has no random bytes.
 pub(crate) fn internal(text: impl Into<String>) -> Failure {
     Failure { status: 500, text: text.into() }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use aspen_api::service::BoxFuture;
 
-use crate::trail::Trail;
-use crate::{Failure, Given};
+use crate::trail::AuditTrail;
+use crate::{CallArguments, Failure};
 
 /// Runs before each write of a call.
 pub(crate) trait WriteGuard: Send + Sync {
@@ -18,8 +18,8 @@ pub(crate) trait WriteGuard: Send + Sync {
 
 /// The arguments and the audit trail of one call.
 pub(crate) struct CallGuard {
-    pub(crate) given: Given,
-    pub(crate) trail: Arc<Trail>,
+    pub(crate) given: CallArguments,
+    pub(crate) trail: Arc<AuditTrail>,
 }
 
 impl WriteGuard for CallGuard {

@@ -21,7 +21,7 @@ pub(crate) struct Identity {
     pub(crate) policies: Vec<String>,
     /// The token, if it is one of this system.
     pub(crate) known: Option<Known>,
-    /// A capability token and those that it was handed on with.
+    /// A capability token and the tokens that it was delegated from.
     pub(crate) issuers: Vec<String>,
     /// Seconds for which a capability token is still valid.
     pub(crate) seconds_left: u64,
@@ -40,7 +40,7 @@ impl Identity {
 
 /// How a call names a token.
 #[derive(Clone, Copy)]
-pub(crate) enum Which<'c> {
+pub(crate) enum TokenSelector<'c> {
     Text(&'c str),
     Accessor(&'c str),
 }
@@ -100,7 +100,10 @@ impl System {
         if let Ok(capability) = text.expose().parse::<aspen_auth::Token>() {
             return Ok((self.check_token)(origin, capability.record().clone()).await.is_ok());
         }
-        Ok(self.live(&self.rows.begin(), Which::Text(text.expose()), now_ms).await?.is_some())
+        Ok(self
+            .live(&self.rows.begin(), TokenSelector::Text(text.expose()), now_ms)
+            .await?
+            .is_some())
     }
 
     /// A caller with a capability token of the cluster.
@@ -147,7 +150,7 @@ impl System {
     pub(crate) async fn live(
         &self,
         txn: &SealedTxn,
-        which: Which<'_>,
+        which: TokenSelector<'_>,
         now_ms: u64,
     ) -> Result<Option<Known>, Failure> {
         let (known, now_ms) = (which.read(txn).await?, self.latest_ms(now_ms));
@@ -190,12 +193,12 @@ impl System {
     }
 }
 
-impl Which<'_> {
+impl TokenSelector<'_> {
     /// Reads the row of a token, whether or not the token still works.
     pub(crate) async fn read(self, txn: &SealedTxn) -> Result<Option<Known>, Failure> {
         match self {
-            Which::Accessor(accessor) => find(txn, accessor.to_owned()).await,
-            Which::Text(text) => {
+            TokenSelector::Accessor(accessor) => find(txn, accessor.to_owned()).await,
+            TokenSelector::Text(text) => {
                 let Some(accessor) = accessor(text) else { return Ok(None) };
                 let known = find(txn, accessor.to_owned()).await?;
                 Ok(known.filter(|known| is_hash_of(&known.token.hash, text)))

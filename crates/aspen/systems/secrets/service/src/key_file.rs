@@ -28,7 +28,7 @@ pub(crate) enum KeyFileError {
     Damaged(PathBuf),
 }
 
-/// Where the seal key is.
+/// The path of the seal key.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyFile(PathBuf);
 

@@ -1,20 +1,20 @@
 //! Secrets, encryption keys and certificates of a cluster, as HashiCorp Vault has them.
 //!
 //! Everything is a path, and a call reads, writes, deletes or lists it ([`SecretsCall`]). The first part of the
-//! path is a mount, such as `secret/`, whose engine answers. The paths, the JSON and the errors are those
-//! of Vault's HTTP API, so that its clients work unchanged.
+//! path is a mount, such as `secret/`, whose engine answers. The paths, the JSON and the errors match Vault's
+//! HTTP API, so that its clients work unchanged.
 //!
 //! An engine sees the tables of its mount (`rows.rs`). It knows no token and no cipher: rows are sealed
 //! below it, and rights are checked above it. It reads the arguments that it obeys, and the system rejects all
-//! others (`given.rs`).
+//! others (`call_arguments.rs`).
 
 mod arguments;
 mod audit;
 mod call;
+mod call_arguments;
 mod cipher;
 mod engine;
 mod failure;
-mod given;
 mod guard;
 mod identity;
 mod key_bytes;
@@ -48,8 +48,8 @@ pub use call::{
 pub use service::{ROOT_TOKEN_FILE, part};
 
 use crate::arguments::Arguments;
+use crate::call_arguments::CallArguments;
 use crate::engine::{Call, Engine, Failure, Lifetimes, Reply};
-use crate::given::Given;
 use crate::kv::KvEngine;
 use crate::pki::PkiEngine;
 use crate::rows::Rows;

@@ -32,7 +32,7 @@ pub const MAX_TOKEN_POLICIES: usize = 32;
 pub const MAX_NETWORKS: usize = 64;
 /// Tokens that a token descends from.
 pub const MAX_ANCESTORS: usize = 8;
-/// Longest life of a token without a period, and the life of one that names none: 32 days.
+/// Longest life of a token without a period, and the life of a token that names no lifetime: 32 days.
 pub const MAX_TOKEN_SECONDS: u64 = 32 * 86_400;
 /// Longest period of a token, and longest life of a wrapped answer: a year.
 pub const MAX_PERIOD_SECONDS: u64 = 365 * 86_400;

@@ -29,7 +29,7 @@ pub(crate) struct Mounts {
 /// A mount.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Mount {
-    /// Where its rows are.
+    /// The id under which its rows are stored.
     pub(crate) id: String,
     uuid: String,
     /// The type of its engine.

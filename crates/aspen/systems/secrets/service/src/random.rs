@@ -51,7 +51,7 @@ impl Ticket {
     }
 }
 
-/// What is stored of a secret in its place. A random secret needs no slow hash.
+/// The hash that is stored instead of a secret. A random secret needs no slow hash.
 pub(crate) fn hash(text: &str) -> String {
     blake3::hash(text.as_bytes()).to_hex().to_string()
 }

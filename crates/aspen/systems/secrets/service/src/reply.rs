@@ -14,7 +14,7 @@ pub(crate) enum Outcome {
     Reply(Reply),
     /// A token, new or renewed.
     Auth(Secret),
-    /// Where a wrapped answer is.
+    /// The reference to a wrapped response.
     Wrapped(Secret),
     /// JSON without the fields that other answers have around it.
     Plain(u16, SecretText),

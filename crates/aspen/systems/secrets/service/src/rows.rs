@@ -228,7 +228,7 @@ impl Rows {
     }
 }
 
-/// A [`Txn`] that opens the values which it reads, and seals those which it writes.
+/// A [`Txn`] that decrypts the values that it reads, and seals the values that it writes.
 pub(crate) struct SealedTxn {
     txn: Txn,
     cipher: Arc<Cipher>,

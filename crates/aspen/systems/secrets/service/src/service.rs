@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aspen_api::cluster::{Done, Faculty, GetHealth, HealthReason};
+use aspen_api::cluster::{Done, GetHealth, HealthCheck, HealthReason};
 use aspen_api::service::{
     BoxFuture, Caller, Family, Member, Origin, Others, Routes, Service, Tier,
 };
@@ -17,11 +17,11 @@ use crate::members::MeshMembers;
 use crate::reply::failed;
 use crate::status::{Status, is_status};
 use crate::system::{Engines, System, TABLES, plain_path};
-use crate::trail::{Logs, Trail};
+use crate::trail::{AuditTrail, Logs};
 use crate::unsealer::{Sealed, Unsealer};
 use crate::{
-    CheckToken, Failure, GetSealKey, Given, RevokeToken, SealKeyReply, SecretsCall, SecretsReply,
-    audit, engines, revocation,
+    CallArguments, CheckToken, Failure, GetSealKey, RevokeToken, SealKeyReply, SecretsCall,
+    SecretsReply, audit, engines, revocation,
 };
 
 /// Time between two attempts to write an audit log that has failed.
@@ -91,12 +91,12 @@ impl Service for SecretsService {
         })
     }
 
-    fn complaints(&self) -> Vec<HealthReason> {
+    fn health_problems(&self) -> Vec<HealthReason> {
         let complaint = net_types::lock(&self.0.unsealer.complaint).clone();
         let sealed = complaint.map(|text| format!("sealed: {text}"));
         let has_failed = self.0.logs.audit.is_writable() == Some(false);
         let texts = sealed.into_iter().chain(has_failed.then(|| audit::failure().text));
-        texts.map(|text| HealthReason { prevents: Some(Faculty::Readable), text }).collect()
+        texts.map(|text| HealthReason { prevents: Some(HealthCheck::Readable), text }).collect()
     }
 }
 
@@ -146,7 +146,8 @@ async fn call(
     if is_status(&call.path) {
         return Ok(secrets.status(&call).await.unwrap_or_else(|failure| failed(&failure)));
     }
-    let trail = Arc::new(Trail::new(secrets.logs.clone(), &call, caller.origin, secrets.now_ms()));
+    let trail =
+        Arc::new(AuditTrail::new(secrets.logs.clone(), &call, caller.origin, secrets.now_ms()));
     let (own_trail, clock) = (trail.clone(), secrets.clone());
     let work = async move {
         let system = secrets.system().await.map_err(|sealed| Failure {
@@ -199,14 +200,14 @@ impl Secrets {
 
     async fn status(&self, call: &SecretsCall) -> Result<SecretsReply, Failure> {
         let path = plain_path(&call.path)?;
-        let given = Given::parse(path, call.arguments.expose(), MAX_STRANGERS_JSON_BYTES)?;
+        let given = CallArguments::parse(path, call.arguments.expose(), MAX_STRANGERS_JSON_BYTES)?;
         let sealed = self.system().await.err();
         let health = self.others.ask(&GetHealth {}).await;
         let status = Status {
             can_audit: sealed.is_some() || self.logs.probe(self.now_ms()).await,
             sealed,
             is_leader: self.member.is_leader(),
-            has_quorum: health.is_ok_and(|health| health.can(Faculty::Readable)),
+            has_quorum: health.is_ok_and(|health| health.can(HealthCheck::Readable)),
             now_ms: self.now_ms(),
         };
         status.reply(call.operation, path, &given)

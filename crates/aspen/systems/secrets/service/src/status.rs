@@ -1,11 +1,11 @@
-//! What everyone may ask: whether the node is sealed, and how it is.
+//! Public endpoints: the node's seal status and health.
 
 use aspen_api::SecretText;
 use serde_json::{Value, json};
 
 use crate::failure::{invalid, unsupported};
 use crate::unsealer::{Known, Sealed};
-use crate::{Arguments, Failure, Given, Operation, SecretsReply};
+use crate::{Arguments, CallArguments, Failure, Operation, SecretsReply};
 
 /// The version of Vault's API that clients may rely on, and of this program.
 const VERSION: &str = concat!("1.15.0+aspen.", env!("CARGO_PKG_VERSION"));
@@ -15,7 +15,7 @@ pub(crate) fn is_status(path: &str) -> bool {
     matches!(path.trim_matches('/'), "sys/health" | "sys/seal-status" | "sys/init" | "sys/leader")
 }
 
-/// How a node is.
+/// A node's status.
 pub(crate) struct Status {
     /// Why it has no seal key, if it has none.
     pub(crate) sealed: Option<Sealed>,
@@ -32,7 +32,7 @@ impl Status {
         &self,
         operation: Operation,
         path: &str,
-        given: &Given,
+        given: &CallArguments,
     ) -> Result<SecretsReply, Failure> {
         let (status, body) = match (path, operation) {
             ("sys/health", Operation::Read) => self.health(given.arguments())?,

@@ -29,9 +29,11 @@ use crate::revocation::REVOKED_TOKENS;
 use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
 use crate::token::TOKENS;
-use crate::trail::Trail;
+use crate::trail::AuditTrail;
 use crate::unsealer::SEAL;
-use crate::{Arguments, Call, Engine, Failure, Given, Operation, Rows, SecretsCall, SecretsReply};
+use crate::{
+    Arguments, Call, CallArguments, Engine, Failure, Operation, Rows, SecretsCall, SecretsReply,
+};
 
 /// The tables that belong to no engine.
 pub(crate) const TABLES: Tables = &[
@@ -88,7 +90,7 @@ impl<'c> Task<'c> {
         self.guard.given.arguments()
     }
 
-    pub(crate) fn trail(&self) -> &Trail {
+    pub(crate) fn trail(&self) -> &AuditTrail {
         &self.guard.trail
     }
 
@@ -112,7 +114,7 @@ impl System {
     pub(crate) async fn call(
         &self,
         call: &SecretsCall,
-        trail: Arc<Trail>,
+        trail: Arc<AuditTrail>,
     ) -> Result<SecretsReply, Failure> {
         let path = &policy::path(plain_path(&call.path)?);
         let (text, token, now_ms) = (call.arguments.expose(), call.token.as_ref(), trail.now_ms);
@@ -121,8 +123,10 @@ impl System {
         {
             return Err(denied());
         }
-        let guard =
-            &Arc::new(CallGuard { given: Given::parse(path, text, MAX_JSON_BYTES)?, trail });
+        let guard = &Arc::new(CallGuard {
+            given: CallArguments::parse(path, text, MAX_JSON_BYTES)?,
+            trail,
+        });
         // Before the call, which may create something.
         call.wrap_seconds.map_or(Ok(()), wrapping::check_wrap_time)?;
         let task = Task { operation: call.operation, path, guard, now_ms };

@@ -1,7 +1,7 @@
 //! Tokens of the secrets system: who a caller is, and for how long.
 //!
 //! A token is a random secret. The store has its hash under its accessor, so that no reader of the store gets a
-//! token. A token names those that it descends from, and is valid only while all of them are.
+//! token. A token names its ancestors, and is valid only while all of them are.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -28,7 +28,7 @@ pub(crate) const ROOT: &str = "root";
 /// The policy that tokens get unless they are created without it.
 pub(crate) const DEFAULT: &str = "default";
 
-/// What is stored of a token.
+/// A token's stored state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Token {
     /// The hash of its text.

@@ -50,9 +50,9 @@ impl Logs {
     }
 }
 
-/// What is known of a call.
+/// The audited fields of a call.
 #[derive(Clone, Serialize)]
-struct Facts {
+struct AuditFields {
     /// The same in both lines of a call.
     id: String,
     /// The member that answers.
@@ -77,15 +77,15 @@ struct Line {
     kind: &'static str,
     time: String,
     #[serde(flatten)]
-    facts: Facts,
+    facts: AuditFields,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u32>,
 }
 
 /// Writes the audit lines of one call.
-pub(crate) struct Trail {
+pub(crate) struct AuditTrail {
     logs: Arc<Logs>,
-    facts: Mutex<Facts>,
+    facts: Mutex<AuditFields>,
     /// When the call arrived.
     pub(crate) now_ms: u64,
     pub(crate) origin: Origin,
@@ -97,7 +97,7 @@ pub(crate) struct Trail {
     running: OnceCell<OwnedSemaphorePermit>,
 }
 
-impl Trail {
+impl AuditTrail {
     pub(crate) fn new(logs: Arc<Logs>, call: &SecretsCall, origin: Origin, now_ms: u64) -> Self {
         let (address, client) = match origin {
             // Only the doors of this process know an address. A client could claim any.
@@ -107,7 +107,7 @@ impl Trail {
                 (address.map(|at: SocketAddr| at.ip().to_canonical()), call.client.clone())
             }
         };
-        let facts = Mutex::new(Facts {
+        let facts = Mutex::new(AuditFields {
             id: uuid(),
             member: logs.member,
             client,
@@ -185,7 +185,7 @@ impl Trail {
 
 /// Moves a call that has begun to a task of its own if its caller hangs up.
 struct Running {
-    trail: Arc<Trail>,
+    trail: Arc<AuditTrail>,
     work: Option<BoxFuture<'static, SecretsReply>>,
 }
 

@@ -142,7 +142,7 @@ fn check_headers(headers: &HeaderMap) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// The arguments in a query. One that occurs several times is a list.
+/// The arguments in a query. An argument that occurs several times is a list.
 fn arguments(query: &str) -> Result<Map<String, Value>, Invalid> {
     let mut arguments = Map::new();
     for (n, (name, value)) in form_urlencoded::parse(query.as_bytes()).enumerate() {

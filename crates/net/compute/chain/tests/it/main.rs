@@ -111,7 +111,7 @@ fn bytes_are_pinned() {
     assert_eq!(events[1].link.parent.0[..4], [32, 22, 221, 45]);
     let mut horizon = Horizon::default();
     assert_eq!(horizon.digest(), 0);
-    horizon.see(OriginHash(3), 4);
+    horizon.observe(OriginHash(3), 4);
     assert_eq!(horizon.digest(), 3_762_342_617_637_488_752);
 }
 

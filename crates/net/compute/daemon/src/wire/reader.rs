@@ -2,7 +2,7 @@
 
 use super::WireError;
 
-/// What is left to read.
+/// The unread bytes.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -9,10 +9,10 @@ use net_daemon::Control;
 
 use super::gaps::Missing;
 use super::work::GRACE_MS;
-use super::{Host, Trouble};
+use super::{Host, HostFault};
 use crate::group::group_of;
 use crate::history::History;
-use crate::record::{Ask, LogId, Record};
+use crate::record::{DaemonCommand, LogId, Record};
 use crate::world::{Journal, World};
 
 /// Says which logs these positions are about.
@@ -83,7 +83,7 @@ impl<W: World> Host<W> {
 
     /// Says which logs the host uses, before it handles any event. Returns false if the daemon was stopped,
     /// since these logs are others than before, or lack events.
-    pub(super) async fn bind(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn bind(&mut self) -> Result<bool, HostFault> {
         if self.is_bound {
             return Ok(true);
         }
@@ -110,7 +110,7 @@ impl<W: World> Host<W> {
     }
 
     /// Continues with the logs as they are now. Returns false if the daemon is to end here first.
-    async fn accept(&mut self, Replaced { inputs, output }: Replaced) -> Result<bool, Trouble> {
+    async fn accept(&mut self, Replaced { inputs, output }: Replaced) -> Result<bool, HostFault> {
         if !self.emit().await? {
             return Ok(false);
         }
@@ -124,7 +124,7 @@ impl<W: World> Host<W> {
     }
 
     /// Stops the daemon until an operator knows that its logs are not what they were.
-    async fn halt(&mut self, replaced: &Replaced) -> Result<(), Trouble> {
+    async fn halt(&mut self, replaced: &Replaced) -> Result<(), HostFault> {
         self.control(Control::Shutdown { grace_ms: GRACE_MS }).await?;
         // A saved state names the new output log, and hides outputs that no log has yet.
         if self.missing.is_none() && replaced.output.is_none() {
@@ -140,7 +140,7 @@ impl<W: World> Host<W> {
                 bound(&ids, history.read.clone(), reason),
             ];
             records.extend(missing.as_ref().map(|_| Record::Incomplete {}));
-            records.push(Record::Asked { ask: Ask::Stop {} });
+            records.push(Record::Asked { ask: DaemonCommand::Stop {} });
             records.push(Record::Released { incarnation: history.incarnation, heir: None });
             Some(records)
         };

@@ -10,7 +10,7 @@ use net_redex::Event;
 use tokio::time::timeout;
 
 use super::speak::{PAUSE, READ};
-use super::{Host, Trouble};
+use super::{Host, HostFault};
 use crate::history::Last;
 use crate::record::Output;
 use crate::world::{Fault, Follow, Journal, World};
@@ -57,7 +57,7 @@ async fn is_out<L: Journal>(log: &L, last: &Last, end: u64) -> Result<bool, Faul
 impl<W: World> Host<W> {
     /// Appends the last outputs of the history to their log, unless they are there. Returns false if the daemon
     /// is to end here first: the next host does it then.
-    pub(super) async fn emit(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn emit(&mut self) -> Result<bool, HostFault> {
         while self.owes {
             let last = self.history.last.clone();
             let Some(log) = self.output.clone().filter(|_| !last.outputs.is_empty()) else { break };
@@ -107,7 +107,7 @@ impl<W: World> Host<W> {
 
     /// Gives the last outputs another place, since others have appended to their log. Returns false if another
     /// node is the host. Older nodes read it as a step without events.
-    async fn place(&mut self, last: Last, at: u64) -> Result<bool, Trouble> {
+    async fn place(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
         let outputs = last.outputs.into_iter().map(|data| Output { data }).collect();
         self.ran(self.history.read.clone(), at, outputs).await
     }

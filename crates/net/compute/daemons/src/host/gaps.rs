@@ -4,7 +4,7 @@
 //! handled events have disappeared. Its state then lacks them, and it writes nothing until a newer state is
 //! saved or a person has accepted the loss. A recovery counts as accepted, since a person has confirmed it.
 
-use super::{Host, Trouble};
+use super::{Host, HostFault};
 use crate::inputs::{Cause, Gap};
 use crate::world::World;
 
@@ -44,17 +44,17 @@ impl<W: World> Host<W> {
     }
 
     /// Fails if the state here lacks events, and a newer saved state may have them.
-    pub(super) fn check_missing(&self) -> Result<(), Trouble> {
+    pub(super) fn check_missing(&self) -> Result<(), HostFault> {
         let Some(missing) = &self.missing else { return Ok(()) };
         if self.history.saved.as_ref().map(|saved| saved.since) != self.loaded {
-            return Err(Trouble::Astray);
+            return Err(HostFault::Astray);
         }
         self.show("waiting", Some(missing.text()));
         Ok(())
     }
 
     /// Passes the gaps before the next events, as the host. Returns whether it has saved the state for that.
-    pub(super) async fn pass_gaps(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn pass_gaps(&mut self) -> Result<bool, HostFault> {
         let gaps = self.inputs.pass_gaps();
         let gaps = self.own_gaps(gaps);
         if gaps.is_empty() {
@@ -69,7 +69,7 @@ impl<W: World> Host<W> {
     }
 
     /// Tells the operator once that the history was recovered.
-    pub(super) async fn tell_recovery(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn tell_recovery(&mut self) -> Result<(), HostFault> {
         let text = "the daemon's history was recovered. If it has lost records, the daemon handles their events \
                     again, and writes their outputs twice";
         let lines = std::mem::take(&mut self.is_recovered).then(|| text.to_owned());

@@ -44,7 +44,7 @@ pub(crate) enum Ended {
 
 /// Why a host could not continue.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum HostFault {
     /// Its program must be started again.
     Crash(String),
     /// The program is ahead of the history or another one, and must be started where the history is.
@@ -53,13 +53,13 @@ pub(crate) enum Trouble {
     Fault(Fault),
 }
 
-impl From<Crash> for Trouble {
+impl From<Crash> for HostFault {
     fn from(crash: Crash) -> Self {
         Self::Crash(crash.0)
     }
 }
 
-impl From<Fault> for Trouble {
+impl From<Fault> for HostFault {
     fn from(fault: Fault) -> Self {
         // Only the history is read in a way that reports lost events.
         if fault == Fault::Lost { Self::Astray } else { Self::Fault(fault) }
@@ -143,7 +143,7 @@ impl<W: World> Host<W> {
         name: &str,
         signal: watch::Receiver<Signal>,
         local: Arc<watch::Sender<Local>>,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, HostFault> {
         let log = world.open(&journal::name(name)).await?;
         let (history, chain, next) = open_history(&log, world.seed(name)).await?;
         let spec = history.spec.clone().ok_or(Fault::Missing)?;
@@ -191,7 +191,7 @@ impl<W: World> Host<W> {
     }
 
     /// Waits beside the host of the daemon, and then is its host, until another one is or it ends.
-    pub(crate) async fn run(&mut self) -> Result<Ended, Trouble> {
+    pub(crate) async fn run(&mut self) -> Result<Ended, HostFault> {
         self.show("standby", None);
         if !self.stand_by().await? {
             return Ok(self.ended());
@@ -210,7 +210,7 @@ impl<W: World> Host<W> {
             if self.obey().await? {
                 self.step().await?;
                 self.save().await?;
-                self.look().await?;
+                self.check_health().await?;
             }
         }
         Ok(self.ended())
@@ -272,8 +272,8 @@ impl<W: World> Host<W> {
     async fn with<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut dyn Program) -> Result<T, Crash> + Send + 'static,
-    ) -> Result<T, Trouble> {
-        let Some(mut program) = self.program.take() else { return Err(Trouble::Astray) };
+    ) -> Result<T, HostFault> {
+        let Some(mut program) = self.program.take() else { return Err(HostFault::Astray) };
         let work = move || work(&mut *program).map(|done| (program, done));
         let (program, done) = self.world.work(work).await?;
         self.program = Some(program);
@@ -281,7 +281,7 @@ impl<W: World> Host<W> {
     }
 
     /// Has the program handle events.
-    async fn handle(&mut self, events: Vec<Input>) -> Result<Results, Trouble> {
+    async fn handle(&mut self, events: Vec<Input>) -> Result<Results, HostFault> {
         let (mut pace, names) = (self.pace, self.inputs.names());
         let work = move |program: &mut dyn Program| match pace.process(program, &events) {
             Ok(results) => Ok((results, pace)),
@@ -295,7 +295,7 @@ impl<W: World> Host<W> {
         Ok(results)
     }
 
-    async fn control(&mut self, control: Control) -> Result<(), Trouble> {
+    async fn control(&mut self, control: Control) -> Result<(), HostFault> {
         self.with(move |program| {
             program.control(control);
             Ok(())
@@ -304,14 +304,14 @@ impl<W: World> Host<W> {
     }
 
     /// Asks the program now and then how it is.
-    async fn look(&mut self) -> Result<(), Trouble> {
+    async fn check_health(&mut self) -> Result<(), HostFault> {
         if self.looked_at.elapsed() < LOOK {
             return Ok(());
         }
         self.looked_at = Instant::now();
         if self.output.as_ref().is_some_and(Journal::is_replaced) {
             // The next start stops the daemon with the reason.
-            return Err(Trouble::Astray);
+            return Err(HostFault::Astray);
         }
         let trouble = match self.history.group.held {
             Some(_) => {
@@ -334,7 +334,7 @@ async fn start<W: World>(
     world: &W,
     history: &History,
     wanted: &str,
-) -> Result<(Box<dyn Program>, String), Trouble> {
+) -> Result<(Box<dyn Program>, String), HostFault> {
     let Some(saved) = &history.saved else {
         return Ok((world.start(wanted).await?, wanted.to_owned()));
     };
@@ -342,7 +342,7 @@ async fn start<W: World>(
     let begin = async |name: &str| {
         let (mut program, state) = (world.start(name).await?, state.clone());
         let restored = world.work(move || program.restore(&state).map(|()| program)).await?;
-        Ok::<_, Trouble>((restored, name.to_owned()))
+        Ok::<_, HostFault>((restored, name.to_owned()))
     };
     match begin(&saved.program).await {
         Err(_) if saved.program != wanted => begin(wanted).await,

@@ -1,14 +1,14 @@
 //! A replica of a group: stopping where it is while their number changes, and ending once it is needed no more.
 
-use super::{Host, LOOK, Trouble};
+use super::{Host, HostFault, LOOK};
 use crate::history::History;
-use crate::record::{Ask, Group, Record};
+use crate::record::{DaemonCommand, Group, Record};
 use crate::world::{Follow, World};
 
 impl<W: World> Host<W> {
     /// Whether this replica is to handle events. While the number of replicas changes, it says how far it has
     /// read and waits.
-    pub(super) async fn may_continue(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn may_continue(&mut self) -> Result<bool, HostFault> {
         let group = &self.history.group;
         if group.held.is_none() {
             self.inputs.skip(|input, next| group.next_from(input, next));
@@ -37,7 +37,7 @@ impl<W: World> Host<W> {
     }
 
     /// Stops this replica, which has handled all of its events.
-    async fn retire(&mut self) -> Result<(), Trouble> {
+    async fn retire(&mut self) -> Result<(), HostFault> {
         let own = self.world.own();
         let stop = |history: &History| {
             let text = "stopped: the group has fewer replicas now".to_owned();
@@ -45,7 +45,7 @@ impl<W: World> Host<W> {
             let is_due = history.is_wanted() && history.group.held.is_none();
             let stop = || {
                 let grouped = Record::Grouped { group };
-                vec![grouped, Record::Noted { text }, Record::Asked { ask: Ask::Stop {} }]
+                vec![grouped, Record::Noted { text }, Record::Asked { ask: DaemonCommand::Stop {} }]
             };
             (history.host == Some(own) && is_due).then(stop)
         };

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::bind::{bound, writes};
-use super::{Host, Trouble};
+use super::{Host, HostFault};
 use crate::history::History;
 use crate::record::{Group, Record, Saved, State};
 use crate::world::{Fault, World};
@@ -32,12 +32,12 @@ pub(super) struct Saving {
 }
 
 impl<W: World> Host<W> {
-    async fn snapshot(&mut self) -> Result<Bytes, Trouble> {
+    async fn snapshot(&mut self) -> Result<Bytes, HostFault> {
         self.with(|program| program.snapshot()).await
     }
 
     /// Saves the state now and then.
-    pub(super) async fn save(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn save(&mut self) -> Result<(), HostFault> {
         if self.owes {
             // Who begins with a later state does not know of the outputs before it.
             return Ok(());
@@ -79,7 +79,7 @@ impl<W: World> Host<W> {
     }
 
     /// Saves the state and waits for it, as long as this node is the host.
-    pub(super) async fn save_now(&mut self, output_at: Option<u64>) -> Result<(), Trouble> {
+    pub(super) async fn save_now(&mut self, output_at: Option<u64>) -> Result<(), HostFault> {
         self.saving = None;
         let state = self.snapshot().await?;
         while self.leads() {
@@ -93,7 +93,7 @@ impl<W: World> Host<W> {
     }
 
     /// Notes in the history where the state is. Returns false if it is nowhere.
-    async fn saved(&mut self, saving: Saving) -> Result<bool, Trouble> {
+    async fn saved(&mut self, saving: Saving) -> Result<bool, HostFault> {
         let Saving { program, since, read, inputs, output_at, state } = saving;
         let state = match state.await {
             Ok(Ok(state)) => state,

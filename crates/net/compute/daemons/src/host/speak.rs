@@ -6,7 +6,7 @@ use net_daemon::Control;
 use net_wire::schema::Wire;
 use tokio::time::timeout;
 
-use super::{Host, Trouble};
+use super::{Host, HostFault};
 use crate::history::History;
 use crate::record::Record;
 use crate::world::{Fault, Follow, Journal, World};
@@ -24,7 +24,7 @@ impl<W: World> Host<W> {
     pub(super) async fn say(
         &mut self,
         records: impl Fn(&History) -> Option<Vec<Record>>,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, HostFault> {
         loop {
             let Some(records) = records(&self.history) else { return Ok(false) };
             for record in &records {
@@ -64,7 +64,7 @@ impl<W: World> Host<W> {
     }
 
     /// Writes lines for the operator into the history.
-    pub(crate) async fn tell(&mut self, mut lines: Vec<String>) -> Result<(), Trouble> {
+    pub(crate) async fn tell(&mut self, mut lines: Vec<String>) -> Result<(), HostFault> {
         for line in &mut lines {
             line.truncate(line.floor_char_boundary(MAX_LINE_BYTES));
         }
@@ -77,7 +77,7 @@ impl<W: World> Host<W> {
     }
 
     /// Waits because a log takes nothing, and tells the program and the operator.
-    pub(super) async fn pause(&mut self, reason: String) -> Result<(), Trouble> {
+    pub(super) async fn pause(&mut self, reason: String) -> Result<(), HostFault> {
         self.show("waiting", Some(reason));
         if !std::mem::replace(&mut self.is_blocked, true) {
             self.control(Control::BackpressureOn { level: 1.0 }).await?;
@@ -86,7 +86,7 @@ impl<W: World> Host<W> {
         Ok(())
     }
 
-    pub(super) async fn unblock(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn unblock(&mut self) -> Result<(), HostFault> {
         if std::mem::take(&mut self.is_blocked) {
             self.control(Control::BackpressureOff).await?;
             self.show("running", None);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::{Host, Signal, Trouble};
+use super::{Host, HostFault, Signal};
 use crate::history::History;
 use crate::operator::send;
 use crate::record::Record;
@@ -18,17 +18,17 @@ const IDLE: Duration = Duration::from_secs(60);
 
 impl<W: World> Host<W> {
     /// Makes the steps of the history that the program has not made.
-    async fn catch_up(&mut self) -> Result<(), Trouble> {
+    async fn catch_up(&mut self) -> Result<(), HostFault> {
         if self.history.inputs != self.bound.0 || self.history.output != self.bound.1 {
             // From there on the steps are about other logs.
-            return Err(Trouble::Astray);
+            return Err(HostFault::Astray);
         }
         while let Some((at, until)) = self.history.step_after(self.done) {
             if self.history.saved.as_ref().is_some_and(|saved| {
                 // From there on another program made the steps.
                 saved.program != self.program_name && at >= saved.since
             }) {
-                return Err(Trouble::Astray);
+                return Err(HostFault::Astray);
             }
             let (mut events, gaps) = self.inputs.repeat(&until).await?;
             self.note_missing(gaps);
@@ -49,13 +49,13 @@ impl<W: World> Host<W> {
         self.check_missing()?;
         let saved = self.history.saved.as_ref();
         match saved.is_some_and(|saved| saved.program != self.program_name) {
-            true => Err(Trouble::Astray),
+            true => Err(HostFault::Astray),
             false => Ok(()),
         }
     }
 
     /// Follows the host until this node may take its place. Returns false if it will not.
-    pub(super) async fn stand_by(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn stand_by(&mut self) -> Result<bool, HostFault> {
         let own = self.world.own();
         loop {
             self.catch_up().await?;
@@ -106,7 +106,7 @@ impl<W: World> Host<W> {
     }
 
     /// Says that this node can take the daemon over, and waits until that is in the history.
-    async fn report(&mut self) -> Result<(), Trouble> {
+    async fn report(&mut self) -> Result<(), HostFault> {
         let own = self.world.own();
         match send(&self.world, &self.name, &Record::Ready { node: own }).await {
             // It is said again.

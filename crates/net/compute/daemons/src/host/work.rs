@@ -5,9 +5,9 @@ use std::time::Duration;
 use net_daemon::Control;
 
 use super::save::SAVE_TIME;
-use super::{Host, LOOK, Trouble};
+use super::{Host, HostFault, LOOK};
 use crate::history::History;
-use crate::record::{Ask, Output, Record, Spec};
+use crate::record::{DaemonCommand, Output, Record, Spec};
 use crate::world::{Follow, World};
 
 /// Time that a program has to prepare for a move or its end.
@@ -26,7 +26,7 @@ type Part = (Vec<u64>, Vec<Output>);
 
 impl<W: World> Host<W> {
     /// Does what an operator wants. Returns false if that was something else than handling events.
-    pub(super) async fn obey(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn obey(&mut self) -> Result<bool, HostFault> {
         let own = self.world.own();
         if self.is_over() {
             self.control(Control::Shutdown { grace_ms: GRACE_MS }).await?;
@@ -53,7 +53,7 @@ impl<W: World> Host<W> {
             None => self.is_draining = false,
             Some(target) if target == own => {
                 let stay = |history: &History| {
-                    let ask = Ask::Target { node: None };
+                    let ask = DaemonCommand::Target { node: None };
                     (history.target() == Some(own)).then(|| vec![Record::Asked { ask }])
                 };
                 self.say(stay).await?;
@@ -73,7 +73,7 @@ impl<W: World> Host<W> {
     }
 
     /// Says that this node does no more for the daemon, if it is its host.
-    pub(super) async fn release(&mut self, heir: Option<u64>) -> Result<(), Trouble> {
+    pub(super) async fn release(&mut self, heir: Option<u64>) -> Result<(), HostFault> {
         let own = self.world.own();
         let release = move |history: &History| {
             let incarnation = history.incarnation;
@@ -83,7 +83,7 @@ impl<W: World> Host<W> {
     }
 
     /// Handles the next events, or waits for something to do.
-    pub(super) async fn step(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn step(&mut self) -> Result<(), HostFault> {
         if !self.may_continue().await? {
             return Ok(());
         }
@@ -118,14 +118,14 @@ impl<W: World> Host<W> {
                 if let Some(heir) = self.heir() {
                     self.release(Some(heir)).await?;
                 }
-                return Err(Trouble::Astray);
+                return Err(HostFault::Astray);
             }
         }
         Ok(())
     }
 
     /// Has the program handle what there is, and cuts its outputs into parts that a record has room for.
-    async fn process(&mut self) -> Result<Vec<Part>, Trouble> {
+    async fn process(&mut self) -> Result<Vec<Part>, HostFault> {
         let mut read = self.inputs.read();
         let mut events = self.inputs.take();
         events.retain(|event| self.history.group.gets(event.input as usize, event.sequence));
@@ -182,7 +182,7 @@ impl<W: World> Host<W> {
         read: Vec<u64>,
         output_at: u64,
         outputs: Vec<Output>,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, HostFault> {
         let (own, incarnation) = (self.world.own(), self.history.incarnation);
         let ran = |history: &History| {
             let is_host = history.host == Some(own) && history.incarnation == incarnation;
@@ -206,7 +206,7 @@ impl<W: World> Host<W> {
     }
 
     /// Continues with another program, which gets the state of the present one.
-    async fn update(&mut self, spec: Spec) -> Result<(), Trouble> {
+    async fn update(&mut self, spec: Spec) -> Result<(), HostFault> {
         let state = self.with(|program| program.snapshot()).await?;
         let started = match self.world.start(&spec.program).await {
             Ok(mut new) => {
@@ -229,7 +229,7 @@ impl<W: World> Host<W> {
                     history.spec.as_ref().filter(|spec| spec.program == refused)?;
                     let text =
                         format!("the old program continues: the new one does not start: {reason}");
-                    let ask = Ask::Program { program: old.clone() };
+                    let ask = DaemonCommand::Program { program: old.clone() };
                     Some(vec![Record::Asked { ask }, Record::Noted { text }])
                 };
                 self.say(back).await.map(drop)

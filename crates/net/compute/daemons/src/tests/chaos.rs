@@ -11,7 +11,7 @@ use net_types::lock;
 
 use super::sim::{Shared, SimWorld, sum};
 use crate::hosts::Hosts;
-use crate::record::{Ask, Group, LogName, Spec};
+use crate::record::{DaemonCommand, Group, LogName, Spec};
 use crate::supervisor::{Seen, Supervisor};
 use crate::{letter, operator};
 
@@ -75,7 +75,7 @@ pub(super) async fn create_group(
     while operator::create(&operator(shared), name, &spec, group.clone()).await.is_err() {}
 }
 
-pub(super) async fn ask(shared: &Arc<Shared>, ask: Ask) {
+pub(super) async fn ask(shared: &Arc<Shared>, ask: DaemonCommand) {
     while operator::ask(&operator(shared), "counter", ask.clone()).await.is_err() {}
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn ask(shared: &Arc<Shared>, ask: Ask) {
 async fn disturb(shared: &Arc<Shared>, nodes: &mut [Node]) {
     let own = shared.below(NODES);
     match shared.below(10) {
-        0..3 => ask(shared, Ask::Target { node: Some(own) }).await,
+        0..3 => ask(shared, DaemonCommand::Target { node: Some(own) }).await,
         3..5 => {
             let hosts = lock(&shared.nodes).get(&own).cloned();
             if let Some(hosts) = hosts.filter(|_| shared.below(2) == 0) {
@@ -103,12 +103,12 @@ async fn disturb(shared: &Arc<Shared>, nodes: &mut [Node]) {
             // Nodes refuse a program that does not start. Before the first run there is none to return to.
             let has_run = !shared.events("counter/totals").is_empty();
             let program = ["1", "2", "broken"][shared.below(2 + u64::from(has_run)) as usize];
-            ask(shared, Ask::Program { program: program.to_owned() }).await;
+            ask(shared, DaemonCommand::Program { program: program.to_owned() }).await;
         }
         _ => {
-            ask(shared, Ask::Stop {}).await;
+            ask(shared, DaemonCommand::Stop {}).await;
             tokio::time::sleep(Duration::from_millis(shared.below(2_000))).await;
-            ask(shared, Ask::Start {}).await;
+            ask(shared, DaemonCommand::Start {}).await;
         }
     }
 }
@@ -159,7 +159,7 @@ async fn run(seed: u64) {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     if totals() < EVENTS {
-        let mut history = operator::look(&operator(&shared), "counter").await.unwrap();
+        let mut history = operator::read_history(&operator(&shared), "counter").await.unwrap();
         history.steps.clear();
         let hosts = lock(&shared.nodes).clone();
         let doing: Vec<_> = hosts.iter().map(|(node, hosts)| (node, hosts.list())).collect();

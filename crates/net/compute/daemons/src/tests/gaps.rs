@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::chaos::{Node, ask, create_group, kill, operator, start};
-use super::logs::{begin, end, look, until};
+use super::logs::{begin, end, read_history, until};
 use super::sim::Shared;
-use crate::record::{Ask, Group};
+use crate::record::{DaemonCommand, Group};
 use crate::{journal, operator};
 
 const LOGS: [&str; 3] = ["clicks", "totals", "daemon/counter"];
@@ -41,7 +41,7 @@ async fn counter(seed: u64) -> (Arc<Shared>, Vec<Node>) {
 
 /// Kills the host, and starts its node again.
 async fn kill_host(shared: &Arc<Shared>, nodes: &mut [Node], meanwhile: impl FnOnce()) {
-    let host = look(shared).await.host.unwrap();
+    let host = read_history(shared).await.host.unwrap();
     kill(shared, host, &mut nodes[host as usize]);
     meanwhile();
     nodes[host as usize] = start(shared, host);
@@ -57,12 +57,12 @@ async fn a_daemon_stops_when_handled_events_are_dropped_before_its_state_is_save
             has_line(&shared, "stopped: the log clicks has dropped its events 0 to 3")
         })
         .await;
-        let history = look(&shared).await;
+        let history = read_history(&shared).await;
         assert!(
             history.stopped.unwrap().contains("daemon start counter") && history.host.is_none()
         );
         assert_eq!(outputs(&shared), [1, 2, 3, 4, 5], "seed {seed}");
-        ask(&shared, Ask::Start {}).await;
+        ask(&shared, DaemonCommand::Start {}).await;
         count(&shared, 0, 6).await;
         assert!(has_line(&shared, "continues although"));
         // The loss is accepted once.
@@ -96,9 +96,9 @@ async fn a_group_does_not_start_a_replica_that_lacks_events() {
         end(&shared, &mut nodes);
         nodes = (0..3).map(|own| start(&shared, own)).collect();
     }
-    let replica = operator::look(&operator(&shared), "counter/1").await.unwrap();
+    let replica = operator::read_history(&operator(&shared), "counter/1").await.unwrap();
     assert!(replica.needs_person() && !replica.is_wanted());
-    assert!(look(&shared).await.is_wanted());
+    assert!(read_history(&shared).await.is_wanted());
     end(&shared, &mut nodes);
 }
 

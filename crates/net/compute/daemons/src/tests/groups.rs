@@ -9,8 +9,8 @@ use net_types::lock;
 
 use super::chaos::{Node, ask, create_group, kill, operator, start};
 use super::sim::Shared;
-use crate::operator::look;
-use crate::record::{Ask, Group};
+use crate::operator::read_history;
+use crate::record::{DaemonCommand, Group};
 
 const NODES: u64 = 5;
 const EVENTS: usize = 300;
@@ -61,7 +61,7 @@ async fn change_numbers(seeds: u64) {
             match shared.below(30) {
                 0 => {
                     let replicas = 1 + shared.below(5) as u32;
-                    ask(&shared, Ask::Scale { replicas, standbys: 0 }).await;
+                    ask(&shared, DaemonCommand::Scale { replicas, standbys: 0 }).await;
                 }
                 1 => restart(&shared, &mut nodes).await,
                 _ => {}
@@ -80,7 +80,8 @@ async fn change_numbers(seeds: u64) {
             let mut groups = Vec::new();
             for index in 0..5 {
                 let found =
-                    look(&operator(&shared), &crate::group::replica("counter", index)).await;
+                    read_history(&operator(&shared), &crate::group::replica("counter", index))
+                        .await;
                 groups
                     .push(found.map(|found| (found.host, found.read, found.group, found.stopped)));
             }

@@ -11,7 +11,7 @@ use super::sim::Shared;
 use crate::history::History;
 use crate::host::Local;
 use crate::operator;
-use crate::record::Ask;
+use crate::record::DaemonCommand;
 
 pub(super) const NODES: u64 = 3;
 
@@ -32,9 +32,9 @@ pub(super) async fn until(what: &str, is_true: impl Fn() -> bool) {
     panic!("{what}");
 }
 
-pub(super) async fn look(shared: &Arc<Shared>) -> History {
+pub(super) async fn read_history(shared: &Arc<Shared>) -> History {
     loop {
-        if let Ok(history) = operator::look(&operator(shared), "counter").await {
+        if let Ok(history) = operator::read_history(&operator(shared), "counter").await {
             return history;
         }
     }
@@ -92,7 +92,7 @@ async fn a_daemon_stops_when_its_input_is_created_again_and_starts_with_its_firs
             restart(&shared, &mut nodes).await;
         }
         let reason = loop {
-            let history = look(&shared).await;
+            let history = read_history(&shared).await;
             if let Some(reason) = history.stopped.filter(|_| history.host.is_none()) {
                 break reason;
             }
@@ -100,12 +100,12 @@ async fn a_daemon_stops_when_its_input_is_created_again_and_starts_with_its_firs
         };
         assert!(reason.contains("clicks was removed and created again"), "{reason}");
         assert_eq!(outputs(), 5, "seed {seed}");
-        ask(&shared, Ask::Start {}).await;
+        ask(&shared, DaemonCommand::Start {}).await;
         until("the new events are not handled", || outputs() == 12).await;
         restart(&shared, &mut nodes).await;
         shared.append("clicks", "new".into());
         until("the next event is not handled", || outputs() == 13).await;
-        assert_eq!(look(&shared).await.stopped, None);
+        assert_eq!(read_history(&shared).await.stopped, None);
         end(&shared, &mut nodes);
     }
 }
@@ -121,9 +121,9 @@ async fn a_daemon_writes_to_another_output_log_only_once_it_is_started_again() {
     shared.append("clicks", "one".into());
     let is_stopped = || !is_any(&shared, |_| true);
     until("the daemon does not stop", is_stopped).await;
-    assert!(look(&shared).await.stopped.unwrap().contains("the output log totals"));
+    assert!(read_history(&shared).await.stopped.unwrap().contains("the output log totals"));
     assert!(shared.events("totals").is_empty());
-    ask(&shared, Ask::Start {}).await;
+    ask(&shared, DaemonCommand::Start {}).await;
     until("the next event is not handled", || !shared.events("totals").is_empty()).await;
     assert!(shared.events("totals").iter().all(|output| !before[..4].contains(output)));
     end(&shared, &mut nodes);
@@ -155,11 +155,11 @@ async fn a_daemon_says_why_it_waits_and_moves_all_the_same() {
             lock(&shared.faults).insert(log.to_owned(), "no node leads it");
             shared.append("clicks", "one".into());
             until(reason, || waits(reason)).await;
-            let host = look(&shared).await.host.unwrap();
+            let host = read_history(&shared).await.host.unwrap();
             let next = (host + 1) % NODES;
             if log == "totals" {
-                ask(&shared, Ask::Target { node: Some(next) }).await;
-                while look(&shared).await.host != Some(next) {}
+                ask(&shared, DaemonCommand::Target { node: Some(next) }).await;
+                while read_history(&shared).await.host != Some(next) {}
                 until(reason, || waits(reason)).await;
             }
             lock(&shared.faults).clear();

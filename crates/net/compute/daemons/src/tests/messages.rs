@@ -1,6 +1,6 @@
 //! What nodes of other versions send and expect. MessagePack has the same names as JSON.
 
-use crate::protocol::{Attend, DaemonInfo, DaemonsError, Doing, Ensure, Order, Room};
+use crate::protocol::{Assign, Assignment, DaemonInfo, DaemonsError, Ensure, NodeCapacity, Order};
 
 /// Parses what the first version with this form sent, and writes it again. So a later field needs
 /// `#[serde(default, skip_serializing_if = ..)]`, and older nodes still understand the rest.
@@ -22,9 +22,9 @@ fn messages_keep_their_form() {
         Order: r#"{"daemon":"d","wish":{"Update":{"program":"x"}}}"#;
         Order: r#"{"daemon":"d","wish":{"Move":{"to":1}}}"#;
         Order: r#"{"daemon":"d","wish":{"Scale":{"replicas":3,"standbys":null}}}"#;
-        Doing: r#"{"phase":"running","reason":null}"#;
-        Attend: r#"{"daemon":"d","gone":5,"is_standby":false,"known":{"phase":"running","reason":null}}"#;
-        Room: r#"{"daemons":4,"siblings":1,"done":7}"#;
+        Assignment: r#"{"phase":"running","reason":null}"#;
+        Assign: r#"{"daemon":"d","gone":5,"is_standby":false,"known":{"phase":"running","reason":null}}"#;
+        NodeCapacity: r#"{"daemons":4,"siblings":1,"done":7}"#;
         DaemonInfo: &format!(
             r#"{{"name":"d","identity":"i","settings":{settings},"program":"x","is_wanted":true,"host":1,"target":null,"incarnation":2,"phase":"running","reason":null,"read":[5],"output_at":6}}"#
         );

@@ -15,7 +15,7 @@ use crate::hosts::Hosts;
 use crate::leave::room;
 use crate::placement::order;
 use crate::program::{Crash, Input, Program, Results};
-use crate::protocol::{Attend, Doing};
+use crate::protocol::{Assign, Assignment};
 use crate::record::{Group, Spec, State};
 use crate::supervisor::Mesh;
 use crate::world::{Events, Fault, Follow, Journal, World};
@@ -422,10 +422,10 @@ impl World for SimWorld {
     }
 
     async fn open(&self, name: &str) -> Result<SimLog, Fault> {
-        self.log(name).await
+        self.log(name, "").await
     }
 
-    async fn log(&self, name: &str) -> Result<SimLog, Fault> {
+    async fn log(&self, name: &str, _: &str) -> Result<SimLog, Fault> {
         let life = lock(&self.shared.logs).get(name).map_or(0, |log| log.life);
         Ok(SimLog { world: self.clone(), name: name.to_owned(), id: id_of(name, life) })
     }
@@ -509,8 +509,8 @@ impl Mesh for SimWorld {
     fn attend(
         &self,
         node: u64,
-        attend: Attend,
-    ) -> impl Future<Output = Result<Doing, Fault>> + Send + 'static {
+        attend: Assign,
+    ) -> impl Future<Output = Result<Assignment, Fault>> + Send + 'static {
         let world = self.clone();
         async move {
             world.shared.calls.fetch_add(1, Ordering::Relaxed);
@@ -519,11 +519,11 @@ impl Mesh for SimWorld {
                 if attend.known.is_some() {
                     tokio::time::sleep(Duration::from_secs(60)).await;
                 }
-                return Ok(Doing { phase: "starting".to_owned(), reason: None });
+                return Ok(Assignment { phase: "starting".to_owned(), reason: None });
             }
             let silent = || Fault::Passing("it does not answer".to_owned());
             let hosts = world.heard(node).ok_or_else(silent)?;
-            let Attend { daemon, gone, is_standby, known } = attend;
+            let Assign { daemon, gone, is_standby, known } = attend;
             let closed = || Fault::Passing("closed".to_owned());
             hosts.ensure(&daemon, gone, is_standby).ok_or_else(closed)?;
             let changed = hosts.changed(&daemon, known.as_ref());
@@ -532,7 +532,7 @@ impl Mesh for SimWorld {
                 () = world.silence(node, &hosts) => return Err(silent()),
             };
             world.reach().await?;
-            Ok(Doing::from(&local))
+            Ok(Assignment::from(&local))
         }
     }
 

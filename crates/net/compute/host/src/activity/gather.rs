@@ -42,7 +42,7 @@ impl Gather {
     }
 
     /// What this node is responsible for.
-    async fn look(&self) -> Known<Activity> {
+    async fn inspect(&self) -> Known<Activity> {
         let (daemons, host) = (self.daemons.clone(), self.parts.daemons.clone());
         let (parts, own) = (self.parts.clone(), self.mesh.node_id());
         let seek = async move {
@@ -53,10 +53,12 @@ impl Gather {
                 Ok(host.supervised().iter().map(DaemonRow::from).collect())
             };
             let daemons = daemons.get(LOOK_TIME, supervised).await.newest;
-            let look = tokio::task::spawn_blocking(move || parts.look(own));
+            let look = tokio::task::spawn_blocking(move || parts.inspect(own));
             let mut activity = look.await.map_err(|error| error.to_string())?;
             activity.daemons = daemons.map(|(_, daemons)| daemons.to_vec()).unwrap_or_default();
-            activity.daemons.sort_by(|a, b| (a.is_fine(), &a.name).cmp(&(b.is_fine(), &b.name)));
+            activity
+                .daemons
+                .sort_by(|a, b| (a.is_healthy(), &a.name).cmp(&(b.is_healthy(), &b.name)));
             activity.cut(MAX_ROWS, MAX_SHOWN_ACTIONS);
             Ok(activity)
         };
@@ -65,12 +67,12 @@ impl Gather {
 
     /// The same for another node.
     pub(crate) async fn own(&self) -> Option<Activity> {
-        Some(Activity::clone(&*self.look().await.newest?.1))
+        Some(Activity::clone(&*self.inspect().await.newest?.1))
     }
 
     async fn ask(&self, node: NodeId) -> Known<Activity> {
         if node == self.mesh.node_id() {
-            return self.look().await;
+            return self.inspect().await;
         }
         let (mesh, turns) = (self.mesh.clone(), self.turns.clone());
         let seek = async move {

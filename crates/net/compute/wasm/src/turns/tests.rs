@@ -35,8 +35,8 @@ fn an_owner_cannot_fill_the_line() {
 
 #[test]
 fn a_cancelled_wait_leaves_the_line() {
-    let first = Turn::wait("owner", &|| false).unwrap();
-    assert_eq!(Turn::wait("owner", &|| true).err(), Some(WasmError::Cancelled));
+    let first = CompilerPermit::wait("owner", &|| false).unwrap();
+    assert_eq!(CompilerPermit::wait("owner", &|| true).err(), Some(WasmError::Cancelled));
     drop(first);
     assert!(line().places.is_empty());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use net_bus::{AdapterError, BackpressureMode, Bus, BusConfig, FlushReport, IngestError, Ingested};
 
-use crate::rig::{Answer, Rig, away, broken};
+use crate::rig::{Rig, StoreOutcome, away, broken};
 use crate::{assert_balanced, read_all};
 
 const LONG: Duration = Duration::from_secs(600);
@@ -54,8 +54,8 @@ async fn counts_add_up_under_load_in_every_mode() {
     for mode in [DropNewest, DropOldest, FailProducer, Sample { rate: 7 }] {
         let rig = Rig::new(|attempt, _| match attempt % 16 {
             3 => broken(),
-            5 => Answer::Panic,
-            _ => Answer::Store,
+            5 => StoreOutcome::Panic,
+            _ => StoreOutcome::Store,
         });
         let bus = Arc::new(Bus::start(small(mode), rig).await.unwrap());
         let (accepted, lost) = flood(&bus).await;
@@ -75,7 +75,7 @@ async fn counts_add_up_under_load_in_every_mode() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn counts_add_up_while_shards_come_and_go() {
     let config = BusConfig { ring_events: 100_000, ..small(BackpressureMode::DropNewest) };
-    let bus = Arc::new(Bus::start(config, Rig::new(|_, _| Answer::Store)).await.unwrap());
+    let bus = Arc::new(Bus::start(config, Rig::new(|_, _| StoreOutcome::Store)).await.unwrap());
     let flood = tokio::spawn({
         let bus = bus.clone();
         async move { flood(&bus).await }
@@ -98,7 +98,7 @@ async fn counts_add_up_while_shards_come_and_go() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn producers_that_outlive_a_shutdown_are_refused() {
     let bus = Arc::new(
-        Bus::start(small(BackpressureMode::FailProducer), Rig::new(|_, _| Answer::Store))
+        Bus::start(small(BackpressureMode::FailProducer), Rig::new(|_, _| StoreOutcome::Store))
             .await
             .unwrap(),
     );
@@ -118,7 +118,8 @@ async fn producers_that_outlive_a_shutdown_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_counts_what_a_silent_adapter_keeps() {
-    let rig = Rig::new(|attempt, _| if attempt == 0 { Answer::Store } else { Answer::Hang });
+    let rig =
+        Rig::new(|attempt, _| if attempt == 0 { StoreOutcome::Store } else { StoreOutcome::Hang });
     let config = BusConfig { shards: 1, ..small(BackpressureMode::DropNewest) };
     let bus = Bus::start(config, rig).await.unwrap();
     bus.ingest_raw(b"stored").unwrap();
@@ -138,7 +139,7 @@ async fn a_shutdown_counts_what_a_silent_adapter_keeps() {
 fn a_bus_that_loses_its_runtime_or_is_dropped_counts_what_it_had() {
     let counted = |keeps_runtime: bool, has_begun: bool| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let hang = Rig::new(|_, _| Answer::Hang);
+        let hang = Rig::new(|_, _| StoreOutcome::Hang);
         let bus = runtime.block_on(Bus::start(small(BackpressureMode::DropNewest), hang)).unwrap();
         bus.ingest_batch(b"", [&b"lost"[..]; 9]);
         if has_begun {
@@ -164,7 +165,7 @@ fn a_bus_that_loses_its_runtime_or_is_dropped_counts_what_it_had() {
 async fn a_batch_that_cannot_be_stored_for_the_moment_is_offered_again() {
     let rig = Rig::new(|attempt, batch| {
         assert_eq!((batch.first, batch.len()), (0, 3), "the ids stay the same");
-        if attempt < 4 { away() } else { Answer::Store }
+        if attempt < 4 { away() } else { StoreOutcome::Store }
     });
     let config = BusConfig { shards: 1, ..small(BackpressureMode::DropNewest) };
     let bus = Bus::start(config, rig.clone()).await.unwrap();
@@ -178,8 +179,8 @@ async fn a_batch_that_cannot_be_stored_for_the_moment_is_offered_again() {
 async fn a_loss_names_the_reason_of_each_attempt() {
     let rig = Rig::new(|attempt, _| match attempt {
         0 => away(),
-        1 => Answer::Hang,
-        _ => Answer::Fail(AdapterError::LostData { from: 9, to: 2 }),
+        1 => StoreOutcome::Hang,
+        _ => StoreOutcome::Fail(AdapterError::LostData { from: 9, to: 2 }),
     });
     let config = BusConfig { shards: 1, ..small(BackpressureMode::DropNewest) };
     let bus = Bus::start(config, rig).await.unwrap();
@@ -192,7 +193,7 @@ async fn a_loss_names_the_reason_of_each_attempt() {
 
 #[tokio::test(start_paused = true)]
 async fn an_event_that_is_too_large_stays_with_its_producer() {
-    let bus = Bus::start(BusConfig::default(), Rig::new(|_, _| Answer::Store)).await.unwrap();
+    let bus = Bus::start(BusConfig::default(), Rig::new(|_, _| StoreOutcome::Store)).await.unwrap();
     let limit = 1 << 20;
     let (fits, large) = (vec![0; limit], vec![0; limit + 1]);
     assert_eq!(bus.ingest_raw(&fits), Ok(()));
@@ -206,7 +207,7 @@ async fn an_event_that_is_too_large_stays_with_its_producer() {
 #[tokio::test(start_paused = true)]
 async fn a_loaded_bus_gets_more_shards() {
     let config = BusConfig { shards: 1, max_shards: 2, ..small(BackpressureMode::DropNewest) };
-    let bus = Bus::start(config, Rig::new(|_, _| Answer::Hang)).await.unwrap();
+    let bus = Bus::start(config, Rig::new(|_, _| StoreOutcome::Hang)).await.unwrap();
     bus.ingest_batch(b"", [&b"event"[..]; 200]);
     assert_eq!(bus.stats().active_shards, 1);
     assert_eq!(bus.flush(Duration::from_secs(3)).await.pending, 200);
@@ -220,10 +221,10 @@ async fn a_shard_that_starts_again_does_not_repeat_the_ids_of_what_it_gave_up() 
         let ids = ids.clone();
         move |_, batch| {
             if batch.shard == 0 {
-                return Answer::Store;
+                return StoreOutcome::Store;
             }
             ids.lock().unwrap().push((batch.nonce, batch.first));
-            Answer::Hang
+            StoreOutcome::Hang
         }
     });
     let config = BusConfig { shards: 1, ..small(BackpressureMode::DropNewest) };

@@ -8,14 +8,14 @@ use net_bus::{
 };
 use serde_json::json;
 
-use crate::rig::{Answer, Rig};
+use crate::rig::{Rig, StoreOutcome};
 use crate::{assert_balanced, read_all};
 
 const LONG: Duration = Duration::from_secs(600);
 
 #[tokio::test]
 async fn events_come_back_byte_for_byte_and_in_the_order_of_their_key() {
-    let bus = Bus::start(BusConfig::default(), Rig::new(|_, _| Answer::Store)).await.unwrap();
+    let bus = Bus::start(BusConfig::default(), Rig::new(|_, _| StoreOutcome::Store)).await.unwrap();
     for n in 0..1_000u32 {
         let event = format!("{{ \"n\" :{n} }}");
         bus.ingest_keyed(&(n % 10).to_le_bytes(), event.as_bytes()).unwrap();
@@ -54,7 +54,7 @@ async fn a_second_bus_continues_the_shards_of_the_first() {
 #[tokio::test]
 async fn a_cursor_that_is_ahead_or_foreign_is_told_and_can_be_reset() {
     let config = BusConfig { shards: 1, max_shards: 1, ..BusConfig::default() };
-    let bus = Bus::start(config, Rig::new(|_, _| Answer::Store)).await.unwrap();
+    let bus = Bus::start(config, Rig::new(|_, _| StoreOutcome::Store)).await.unwrap();
     bus.ingest(&json!(1)).unwrap();
     bus.flush(LONG).await;
     let mut cursor: CompositeCursor = "memory/0:0-1000".parse().unwrap();

@@ -3,25 +3,27 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use net_bus::{Ack, Adapter, AdapterError, Batch, Doing, MemoryAdapter, Page, Position, ReadError};
+use net_bus::{
+    Ack, Adapter, AdapterError, AdapterFuture, Batch, MemoryAdapter, Page, Position, ReadError,
+};
 
 /// What becomes of an attempt to store a batch.
-pub(crate) enum Answer {
+pub(crate) enum StoreOutcome {
     Store,
     Fail(AdapterError),
     Panic,
     Hang,
 }
 
-pub(crate) fn away() -> Answer {
-    Answer::Fail(AdapterError::Transient("away".into()))
+pub(crate) fn away() -> StoreOutcome {
+    StoreOutcome::Fail(AdapterError::Transient("away".into()))
 }
 
-pub(crate) fn broken() -> Answer {
-    Answer::Fail(AdapterError::Fatal("broken".into()))
+pub(crate) fn broken() -> StoreOutcome {
+    StoreOutcome::Fail(AdapterError::Fatal("broken".into()))
 }
 
-type Script = dyn Fn(u64, &Batch) -> Answer + Send + Sync;
+type Script = dyn Fn(u64, &Batch) -> StoreOutcome + Send + Sync;
 
 pub(crate) struct Rig {
     memory: MemoryAdapter,
@@ -31,7 +33,9 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    pub(crate) fn new(script: impl Fn(u64, &Batch) -> Answer + Send + Sync + 'static) -> Arc<Self> {
+    pub(crate) fn new(
+        script: impl Fn(u64, &Batch) -> StoreOutcome + Send + Sync + 'static,
+    ) -> Arc<Self> {
         let memory = MemoryAdapter::new(usize::MAX, usize::MAX);
         Arc::new(Self { memory, attempts: AtomicU64::new(0), script: Box::new(script) })
     }
@@ -51,21 +55,21 @@ impl Adapter for Rig {
         Ack::Memory
     }
 
-    fn init(&self) -> Doing<'_, Result<u16, AdapterError>> {
+    fn init(&self) -> AdapterFuture<'_, Result<u16, AdapterError>> {
         self.memory.init()
     }
 
-    fn resume(&self, shard: u16) -> Doing<'_, Result<u64, AdapterError>> {
+    fn resume(&self, shard: u16) -> AdapterFuture<'_, Result<u64, AdapterError>> {
         self.memory.resume(shard)
     }
 
-    fn on_batch(&self, batch: Batch) -> Doing<'_, Result<(), AdapterError>> {
+    fn on_batch(&self, batch: Batch) -> AdapterFuture<'_, Result<(), AdapterError>> {
         let attempt = self.attempts.fetch_add(1, Ordering::SeqCst);
         match (self.script)(attempt, &batch) {
-            Answer::Store => self.memory.on_batch(batch),
-            Answer::Fail(error) => Box::pin(async { Err(error) }),
-            Answer::Panic => panic!("the test's script says so"),
-            Answer::Hang => Box::pin(std::future::pending()),
+            StoreOutcome::Store => self.memory.on_batch(batch),
+            StoreOutcome::Fail(error) => Box::pin(async { Err(error) }),
+            StoreOutcome::Panic => panic!("the test's script says so"),
+            StoreOutcome::Hang => Box::pin(std::future::pending()),
         }
     }
 
@@ -74,19 +78,19 @@ impl Adapter for Rig {
         shard: u16,
         from: Option<Position>,
         limit: usize,
-    ) -> Doing<'_, Result<Page, ReadError>> {
+    ) -> AdapterFuture<'_, Result<Page, ReadError>> {
         self.memory.poll_shard(shard, from, limit)
     }
 
-    fn flush(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn flush(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         self.memory.flush()
     }
 
-    fn is_healthy(&self) -> Doing<'_, bool> {
+    fn is_healthy(&self) -> AdapterFuture<'_, bool> {
         self.memory.is_healthy()
     }
 
-    fn shutdown(&self) -> Doing<'_, Result<(), AdapterError>> {
+    fn shutdown(&self) -> AdapterFuture<'_, Result<(), AdapterError>> {
         self.memory.shutdown()
     }
 }

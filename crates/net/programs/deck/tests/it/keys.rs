@@ -21,17 +21,17 @@ fn a_selection_stays_on_its_thing() {
     let mut mesh = small();
     let daemons = &mut mesh.nodes[0].activity.as_mut().unwrap().daemons;
     daemons.extend(["a", "b", "z"].map(|name| daemon(name, "running", 0)));
-    model.hear(NOW_MS, Ok(mesh.clone()));
+    model.update(NOW_MS, Ok(mesh.clone()));
     assert!(selected(&mut model).starts_with("> resize"));
     // The next one takes the place of a daemon that is removed.
     mesh.nodes[0].activity.as_mut().unwrap().daemons.retain(|daemon| daemon.name != "resize");
-    model.hear(NOW_MS, Ok(mesh));
+    model.update(NOW_MS, Ok(mesh));
     assert!(selected(&mut model).starts_with("> z"));
     // The first row is no exception.
     keys(&mut model, "1");
     let mut mesh = small();
     mesh.nodes[2].machine = Some("a".to_owned());
-    model.hear(NOW_MS, Ok(mesh));
+    model.update(NOW_MS, Ok(mesh));
     assert!(selected(&mut model).starts_with("> db-1"));
 }
 

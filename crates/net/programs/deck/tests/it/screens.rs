@@ -78,7 +78,7 @@ fn a_node_that_dies_is_one_failure_and_so_is_each_log_that_stops() {
     assert_eq!((&*shown[6], &*shown[7]), ("    net-mesh log status totals", ""));
     // Its daemons are waiting for another host.
     mesh.nodes[0].activity.as_mut().unwrap().daemons[1].phase = "unreachable".to_owned();
-    model.hear(NOW_MS, Ok(mesh));
+    model.update(NOW_MS, Ok(mesh));
     let shown = screen(&mut model, 80, 24);
     assert!(shown[0].starts_with("2 failures"), "{shown:#?}");
     assert!(shown[3].contains("One daemon moves to another node"), "{shown:#?}");
@@ -95,10 +95,10 @@ fn a_page_stays_open_when_its_node_is_gone() {
     assert!(screen(&mut model, 80, 24)[3].ends_with("ok"));
     let mut mesh = small();
     mesh.nodes.pop();
-    model.hear(NOW_MS + 60_000, Ok(mesh));
+    model.update(NOW_MS + 60_000, Ok(mesh));
     let shown = screen(&mut model, 80, 24);
     assert_eq!((&*shown[2], &*shown[3]), ("Node db-3", "State       gone"));
-    model.hear(NOW_MS + 90_000, Ok(Overview::default()));
+    model.update(NOW_MS + 90_000, Ok(Overview::default()));
     assert!(screen(&mut model, 80, 24)[3].contains("gone: no log has a replica there"));
 }
 
@@ -111,7 +111,7 @@ fn what_a_silent_node_said_counts_until_another_one_says_more() {
     assert_eq!(to_json(&model)["logs"].as_array().unwrap().len(), 3);
     let next = mesh.nodes[1].activity.as_mut().unwrap();
     next.logs.push(log("clicks", &[0, 1, 2], 2));
-    model.hear(NOW_MS, Ok(mesh));
+    model.update(NOW_MS, Ok(mesh));
     let logs = to_json(&model)["logs"].clone();
     assert_eq!(logs.as_array().unwrap().len(), 3);
     assert_eq!(logs[0]["leader"], format!("{:016x}", node(1)));
@@ -134,7 +134,7 @@ fn the_first_line_says_what_is_urgent() {
     let mut model = model(mesh);
     let first = screen(&mut model, 80, 24).swap_remove(0);
     assert!(first.starts_with("FROZEN for 10 min by ann: bad deploy · no failures"), "{first}");
-    model.hear(NOW_MS + 9_000, Err("the node does not answer".to_owned()));
+    model.update(NOW_MS + 9_000, Err("the node does not answer".to_owned()));
     let first = screen(&mut model, 80, 24).swap_remove(0);
     assert!(first.starts_with("NO ANSWER for 9 s: the node does not answer · FROZEN"), "{first}");
 }

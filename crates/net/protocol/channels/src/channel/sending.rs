@@ -9,10 +9,10 @@ use net_types::Instant;
 use super::{Channel, whole_millis};
 use crate::Packet;
 use crate::frame::{FrameBuilder, again, lost_note, with_lifetime};
-use crate::handed::Given;
 use crate::missed::Missed;
 use crate::queue::Queued;
 use crate::roster::{Member, Reader};
+use crate::unread::UnreadFrame;
 use crate::work::Work;
 
 impl Channel {
@@ -40,7 +40,7 @@ impl Channel {
                 break;
             }
             if let Some(given) = reader.returned.pop() {
-                reader.members[at].handed.add(Given { bytes, ..given });
+                reader.members[at].handed.add(UnreadFrame { bytes, ..given });
             }
             work.counts.group_redelivered += count;
             has_sent = true;
@@ -94,7 +94,7 @@ impl Channel {
                     break;
                 }
                 if !sees_gaps && !reader.is_group() {
-                    let note = Given { bytes: Bytes::new(), len, first, count: 0, published };
+                    let note = UnreadFrame { bytes: Bytes::new(), len, first, count: 0, published };
                     reader.members[at].handed.add(note);
                 }
                 reader.lost = 0;
@@ -102,7 +102,7 @@ impl Channel {
             }
             let (Some(frame), Some(bytes)) = (frame, bytes) else { break };
             let (len, first, count) = (bytes.len(), frame.first, frame.count);
-            let given = Given { bytes, len, first, count, published: frame.published };
+            let given = UnreadFrame { bytes, len, first, count, published: frame.published };
             let is_group = reader.is_group();
             let is_sent = match ready.len() {
                 1 => self.hand(work, &mut reader.members[at], given, is_group),
@@ -122,14 +122,14 @@ impl Channel {
         &self,
         work: &mut Work<'_, '_>,
         member: &mut Member,
-        given: Given,
+        given: UnreadFrame,
         is_group: bool,
     ) -> bool {
         let is_sent = work.links.send(work.cx, member.place, given.bytes.clone());
         if is_sent && (self.config.delivery.is_reliable || !is_group) {
             // A subscriber on its own gets frames again from the queue.
             let bytes = if is_group { given.bytes } else { Bytes::new() };
-            member.handed.add(Given { bytes, ..given });
+            member.handed.add(UnreadFrame { bytes, ..given });
         }
         is_sent
     }
@@ -140,7 +140,7 @@ impl Channel {
         work: &mut Work<'_, '_>,
         reader: &mut Reader,
         ready: &[(usize, usize)],
-        given: &Given,
+        given: &UnreadFrame,
     ) -> bool {
         let Ok(Packet::Events(frame)) = Packet::decode(given.bytes.clone()) else { return false };
         let lifetime_ms = frame.lifetime.map_or(0, whole_millis);
@@ -154,7 +154,8 @@ impl Channel {
             }
             let (first, count) = (part.first(), part.len().into());
             let bytes = part.seal(lifetime_ms, None);
-            let part = Given { len: bytes.len(), bytes, first, count, published: given.published };
+            let part =
+                UnreadFrame { len: bytes.len(), bytes, first, count, published: given.published };
             if !self.hand(work, &mut reader.members[*at], part.clone(), true) {
                 reader.returned.add(part);
             }

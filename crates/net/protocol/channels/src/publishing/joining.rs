@@ -9,13 +9,13 @@ use net_crypto::{Scope, TokenChain};
 use net_mesh_core::{OpenError, ResetReason};
 use net_types::{ChannelHash, SessionId, StreamId};
 
-use super::{Ask, Marks, Publishing};
+use super::{Marks, Publishing, SubscribeRequest};
 use crate::channel::Channel;
-use crate::handed::Handed;
 use crate::limits::{MAX_CHANNELS_PER_NODE, MAX_CHANNELS_PER_PEER, MAX_GROUP_NAME_BYTES};
 use crate::links::OWN_SESSION;
 use crate::roster::{Member, ReaderId};
 use crate::served::Subscriber;
+use crate::unread::UnreadFrames;
 use crate::work::Work;
 use crate::{ChannelName, Mark, Membership, Pattern, Reason};
 
@@ -31,9 +31,11 @@ impl Publishing {
     ) {
         let Some(entity) = work.links.peer(session).map(|peer| peer.entity) else { return };
         let refused = match Pattern::new(pattern) {
-            Ok(pattern) if group.len() <= MAX_GROUP_NAME_BYTES => {
-                self.admit(work, Ask { session, entity, id, pattern, group, chain }, marks)
-            }
+            Ok(pattern) if group.len() <= MAX_GROUP_NAME_BYTES => self.admit(
+                work,
+                SubscribeRequest { session, entity, id, pattern, group, chain },
+                marks,
+            ),
             _ => Err(Reason::Malformed),
         };
         if let Err(reason) = refused {
@@ -42,7 +44,12 @@ impl Publishing {
         }
     }
 
-    fn admit(&mut self, work: &mut Work<'_, '_>, ask: Ask, marks: &Marks) -> Result<(), Reason> {
+    fn admit(
+        &mut self,
+        work: &mut Work<'_, '_>,
+        ask: SubscribeRequest,
+        marks: &Marks,
+    ) -> Result<(), Reason> {
         if !ask.pattern.is_prefix() {
             return self.join(work, &ask, ask.pattern.hash(), marks);
         }
@@ -85,7 +92,7 @@ impl Publishing {
     pub(super) fn join(
         &mut self,
         work: &mut Work<'_, '_>,
-        ask: &Ask,
+        ask: &SubscribeRequest,
         hash: ChannelHash,
         marks: &Marks,
     ) -> Result<(), Reason> {
@@ -114,7 +121,7 @@ impl Publishing {
     fn join_open(
         &mut self,
         work: &mut Work<'_, '_>,
-        ask: &Ask,
+        ask: &SubscribeRequest,
         hash: ChannelHash,
         marks: &Marks,
     ) -> Result<(), Reason> {
@@ -160,7 +167,7 @@ impl Publishing {
             })?;
         let mark = marks.get(&hash).filter(|mark| mark.epoch == channel.epoch);
         let may_resume = mark.is_some() && work.links.may_resume(now, session);
-        let member = Member { place: (session, stream), id, pass, handed: Handed::default() };
+        let member = Member { place: (session, stream), id, pass, handed: UnreadFrames::default() };
         let reader = match ask.group.is_empty() {
             true => ReaderId::Subscriber(entity, id),
             false => ReaderId::Group(ask.group.clone()),

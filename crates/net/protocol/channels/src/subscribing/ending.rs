@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use net_types::{Instant, NodeId, SessionId, StreamId};
 
 use super::{LostFeed, State, Subscribing, SubscriptionId};
-use crate::early::Early;
-use crate::links::Place;
+use crate::early::EarlyStreams;
+use crate::links::StreamKey;
 use crate::work::Reach;
 use crate::{Delivery, Membership, Reader, Reason};
 
@@ -24,7 +24,7 @@ pub(super) fn forget_ended(
 
 impl<R: Reader> Subscribing<R> {
     /// A publisher's permission has ended.
-    pub(super) fn revoke(&mut self, reach: &mut Reach<'_, '_>, place: Place) {
+    pub(super) fn revoke(&mut self, reach: &mut Reach<'_, '_>, place: StreamKey) {
         let Some(id) = self.feeds.get(&place).map(|feed| feed.id) else { return };
         reach.counts.revoked += 1;
         self.leave(reach, place, Some(Reason::Revoked));
@@ -33,7 +33,12 @@ impl<R: Reader> Subscribing<R> {
 
     /// A peer ended a stream, by the publisher's wish if there is no reason. If the answer that says what it is
     /// has not come, the end waits for it.
-    pub(crate) fn on_end(&mut self, reach: &mut Reach<'_, '_>, place: Place, why: Option<Reason>) {
+    pub(crate) fn on_end(
+        &mut self,
+        reach: &mut Reach<'_, '_>,
+        place: StreamKey,
+        why: Option<Reason>,
+    ) {
         if !self.early.end(place, why) {
             self.leave(reach, place, why);
             reach.cx.finish_stream(place.0, place.1);
@@ -44,7 +49,7 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn leave(
         &mut self,
         reach: &mut Reach<'_, '_>,
-        place: Place,
+        place: StreamKey,
         reason: Option<Reason>,
     ) {
         self.early.remove(place);
@@ -139,7 +144,7 @@ impl<R: Reader> Subscribing<R> {
     pub(crate) fn close(&mut self) {
         self.subscriptions.clear();
         self.feeds.clear();
-        self.early = Early::default();
+        self.early = EarlyStreams::default();
     }
 
     /// Ends the feeds whose publishers lost their permission.
@@ -148,7 +153,7 @@ impl<R: Reader> Subscribing<R> {
         let revoked = self.feeds.iter_mut().filter_map(|(place, feed)| {
             (!reach.guard.holds(now, &mut feed.pass)).then_some(*place)
         });
-        let mut revoked: Vec<Place> = revoked.collect();
+        let mut revoked: Vec<StreamKey> = revoked.collect();
         revoked.sort_unstable();
         for place in revoked {
             self.revoke(reach, place);

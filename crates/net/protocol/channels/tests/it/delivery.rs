@@ -285,7 +285,7 @@ fn a_node_with_many_channels_is_asked_for_its_own_and_few_others() {
         act(&mut net, HostId(1), |node, now| {
             let halls = node.subscribe(now, &format!("hall/{i}"), SubscribeOptions::default());
             let id = node.programs[halls].id;
-            node.with(now, |channels, _| channels.standing(id).asked == 1)
+            node.with(now, |channels, _| channels.subscription_status(id).asked == 1)
         })
     });
     let asked = asked.count();
@@ -331,7 +331,9 @@ fn subscriptions_find_channels_that_come_and_go_where_a_node_begins_to_have_many
             let expected: Vec<usize> = expected.map(|open| usize::from(open.is_some())).collect();
             net.run_until(SECONDS, |net| {
                 let node = net.host(HostId(1));
-                let joined = |i: usize| node.mesh.get(node.channels).standing(node.programs[i].id);
+                let joined = |i: usize| {
+                    node.mesh.get(node.channels).subscription_status(node.programs[i].id)
+                };
                 (0..9).all(|i| joined(i).joined == expected[i])
             })
             .unwrap();

@@ -142,7 +142,8 @@ fn a_publisher_never_takes_events_for_acknowledged_that_a_subscriber_lacks() {
                 missed += take_missed(&mut net, channel);
                 let told = unacknowledged(&net, channel) + missed;
                 let node = net.host(SUBSCRIBER);
-                let standing = node.mesh.get(node.channels).standing(node.programs[0].id);
+                let standing =
+                    node.mesh.get(node.channels).subscription_status(node.programs[0].id);
                 let lacking = published - node.programs[0].accounted();
                 // Events that come before the answer to the subscription wait for it in the subscriber's node.
                 let is_told = told >= lacking || standing.joined == 0;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use net_discovery::limits::{MEET_MAX_INTERVAL, PRESENCE_MIN_INTERVAL, RACE_INTERVAL, RACE_PAUSE};
-use net_mesh_core::{EndpointConfig, Way};
+use net_mesh_core::{EndpointConfig, SessionPath};
 use net_sim::{HostId, LinkConfig, NatKind, World};
 use net_types::SessionId;
 use net_types::limits::HEARTBEAT_INTERVAL;
@@ -15,7 +15,7 @@ fn with_ms(ms: u64) -> LinkConfig {
 }
 
 /// The session of two nodes and its way.
-fn way(net: &Net, from: u16, to: u16) -> Option<(SessionId, Way)> {
+fn way(net: &Net, from: u16, to: u16) -> Option<(SessionId, SessionPath)> {
     let endpoint = net.host(HostId(from.into())).mesh.endpoint();
     let session = endpoint.live_session(id(to))?;
     Some((session, endpoint.way(session)?))
@@ -68,7 +68,7 @@ fn a_session_leaves_a_slow_relay_for_two_quick_ones_that_come_later() {
         let (same, way) = way(&net, 0, 1).unwrap();
         assert!(same == session && way.round_trip < secs(80) / 1_000, "{way:?}");
         // Neither relay is blamed for what it did not do.
-        assert_eq!(net.host(HostId(0)).discovery().standings().count(), 0);
+        assert_eq!(net.host(HostId(0)).discovery().neighbour_statuses().count(), 0);
     });
 }
 

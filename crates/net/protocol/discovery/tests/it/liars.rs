@@ -123,7 +123,7 @@ fn liars_change_no_table_and_draw_no_traffic() {
         }
         assert_eq!(broken_pairs(&net, &[honest]), []);
         act(&mut net, 0, |node, now| {
-            let liar = node.discovery().standings().find(|(of, _)| *of == id(HONEST));
+            let liar = node.discovery().neighbour_statuses().find(|(of, _)| *of == id(HONEST));
             let (_, standing) = liar.expect("nothing is held against a liar");
             assert!(standing.factor(now) > 8, "{standing:?}");
             assert!(node.discovery().counts().forged > 0);
@@ -140,7 +140,7 @@ fn blamed(liar: Liar, nearby: &[u16], time: Duration) -> (Net, BTreeSet<NodeId>)
     net.add_host(addr(4), Node::liar(now, 4, liar));
     nearby.iter().for_each(|other| dial(&mut net, 4, *other));
     net.run_for(time).unwrap();
-    let of = |i| net.host(HostId(i)).discovery().standings().map(|(of, _)| of);
+    let of = |i| net.host(HostId(i)).discovery().neighbour_statuses().map(|(of, _)| of);
     let blamed = (0..4).flat_map(of).collect();
     (net, blamed)
 }

@@ -108,7 +108,7 @@ fn a_lossy_uplink_costs_preference_for_minutes_and_no_admission() {
     for _ in 0..10 {
         net.run_for(secs(10)).unwrap();
         for i in 0..8 {
-            for (of, standing) in net.host(HostId(i)).discovery().standings() {
+            for (of, standing) in net.host(HostId(i)).discovery().neighbour_statuses() {
                 let [provable @ .., _] = standing.counts;
                 assert_eq!(provable, [0; 3], "{i} of {of}");
             }
@@ -116,6 +116,6 @@ fn a_lossy_uplink_costs_preference_for_minutes_and_no_admission() {
     }
     (1..8).for_each(|i| net.network().set_link(addr(0), addr(i), link()));
     net.run_for(secs(400)).unwrap();
-    assert!((0..8).all(|i| net.host(HostId(i)).discovery().standings().count() == 0));
+    assert!((0..8).all(|i| net.host(HostId(i)).discovery().neighbour_statuses().count() == 0));
     assert!((0..8).all(|i| net.host(HostId(i)).known().len() == 8));
 }

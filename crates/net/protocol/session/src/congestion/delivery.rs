@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use net_types::Instant;
 
-/// What is remembered of a packet's sending.
+/// The delivery state at the time when a packet was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) sent_at: Instant,
@@ -26,14 +26,14 @@ pub(crate) struct Stamp {
 
 /// Packets that left the flight because they arrived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Landed {
+pub(crate) struct AckedPackets {
     pub(crate) packets: u32,
     pub(crate) bytes: usize,
     /// The stamp of the one that was sent last.
     pub(crate) newest: Stamp,
 }
 
-impl Landed {
+impl AckedPackets {
     pub(crate) fn add(&mut self, bytes: usize, stamp: Stamp) {
         self.packets += 1;
         self.bytes += bytes;
@@ -99,7 +99,7 @@ impl Delivery {
     pub(crate) fn on_landed(
         &mut self,
         now: Instant,
-        landed: &Landed,
+        landed: &AckedPackets,
         least_rtt: Duration,
     ) -> (Option<Rate>, bool) {
         let newest = landed.newest;

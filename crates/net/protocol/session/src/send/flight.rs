@@ -11,7 +11,7 @@ use net_wire::Nack;
 
 use super::body::packet_len;
 use super::{Body, SendStream};
-use crate::congestion::{Landed, Stamp};
+use crate::congestion::{AckedPackets, Stamp};
 
 /// Shortest time between two searches of the same part of the flight.
 const REPORT_REST: Duration = Duration::from_millis(2);
@@ -39,12 +39,12 @@ pub(super) enum State {
 
 /// Packets under way, and their bytes on the path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Flying {
+pub(crate) struct InFlight {
     pub(crate) packets: u32,
     pub(crate) bytes: usize,
 }
 
-impl Flying {
+impl InFlight {
     pub(super) fn take_off(&mut self, body: &Body) {
         self.packets += 1;
         self.bytes += body.packet_len();
@@ -60,7 +60,7 @@ impl Flying {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Acked {
     /// Packets that left the flight now.
-    pub(crate) landed: Landed,
+    pub(crate) landed: AckedPackets,
     /// When the newest of them was sent, if it was sent only once (Karn).
     pub(crate) sample: Option<Instant>,
     /// Whether anything was acknowledged or granted.
@@ -73,7 +73,7 @@ pub(crate) struct Acked {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arrived {
     /// Packets that left the flight now.
-    pub(crate) landed: Landed,
+    pub(crate) landed: AckedPackets,
     /// When the newest that the report describes was sent, if it was sent only once (Karn).
     pub(crate) sample: Option<Instant>,
     /// Largest payload that got through.
@@ -251,7 +251,7 @@ impl SendStream {
                 self.lost.insert(self.base + i as u64);
             }
         }
-        self.flying = Flying::default();
+        self.flying = InFlight::default();
     }
 }
 

@@ -12,7 +12,7 @@ use net_types::Instant;
 use super::{Lost, SendStream, Sent, State};
 use crate::limits::{MAX_RETRIES, RTO_MAX};
 
-/// What is sent again when the timer runs out.
+/// The data to retransmit when the timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resend {
     /// The oldest packet and the newest: whatever arrives makes the peer say what it has and what it

@@ -50,11 +50,11 @@ impl Session {
         let silence = HEARTBEAT_INTERVAL.max(pause * DRAIN_SILENT_RTOS);
         self.timers.set(Timer::DrainSilence, ctx.now + silence);
         self.is_heartbeat_due = true;
-        self.look_elsewhere(ctx);
+        self.probe_other_path(ctx);
     }
 
     /// Asks for the peer at the other session's path while it is not heard at this one's.
-    fn look_elsewhere(&mut self, ctx: &mut Context<'_>) {
+    fn probe_other_path(&mut self, ctx: &mut Context<'_>) {
         let is_silent = self.timers.get(Timer::DrainSilence).is_some();
         if let Some(path) = self.drain.other_path.filter(|path| is_silent && *path != self.path) {
             self.challenge(ctx, path);
@@ -112,7 +112,7 @@ impl Session {
         self.is_heartbeat_due = true;
         self.drain.pause = (self.drain.pause * 2).min(self.heartbeat_interval);
         self.timers.set(Timer::DrainStatus, ctx.now + self.drain.pause);
-        self.look_elsewhere(ctx);
+        self.probe_other_path(ctx);
         self.close_if_drained(ctx);
     }
 

@@ -19,7 +19,7 @@ use net_wire::{Header, Kind, PathChallenge};
 
 use super::{Path, Phase, Session};
 use crate::Context;
-use crate::candidates::Question;
+use crate::candidates::ChallengePurpose;
 use crate::control::Control;
 use crate::rtt::Rtt;
 use crate::timer::Timer;
@@ -87,7 +87,7 @@ impl Session {
 
     /// Asks for proof that the peer is at `from`; if it answers from there, packets go there.
     pub fn challenge(&mut self, ctx: &mut Context<'_>, from: Path) {
-        self.ask_by(ctx, from, Question::Place);
+        self.ask_by(ctx, from, ChallengePurpose::Address);
     }
 
     /// Asks the peer by its path and through relays at the same time. The session moves to the quickest if that
@@ -96,12 +96,12 @@ impl Session {
         let is_used = self.rest.interval <= self.heartbeat_interval;
         if self.phase == Phase::Established && self.path_state.is_proved && is_used {
             self.path_state.quickest = None;
-            self.ask_by(ctx, self.path, Question::Time);
-            others.iter().for_each(|path| self.ask_by(ctx, *path, Question::Time));
+            self.ask_by(ctx, self.path, ChallengePurpose::Time);
+            others.iter().for_each(|path| self.ask_by(ctx, *path, ChallengePurpose::Time));
         }
     }
 
-    fn ask_by(&mut self, ctx: &mut Context<'_>, path: Path, question: Question) {
+    fn ask_by(&mut self, ctx: &mut Context<'_>, path: Path, question: ChallengePurpose) {
         if self.phase == Phase::Closed {
             return;
         }
@@ -116,7 +116,7 @@ impl Session {
         if let Some((bytes, question)) = asked {
             self.timers.set(Timer::PathValidation, self.candidates.next_expiry());
             let full = self.mtu.packet_bytes().min(BASE_DATAGRAM_BYTES - ROUTING_HEADER_BYTES);
-            let packet_bytes = if question == Question::Size { full } else { 0 };
+            let packet_bytes = if question == ChallengePurpose::Size { full } else { 0 };
             let challenge = Control::PathChallenge { to: path, bytes, packet_bytes };
             self.control.push(ctx.counters, challenge);
         }
@@ -135,8 +135,11 @@ impl Session {
         let round_trip = ctx.now.since(proved.first_asked_at);
         let was_proved = core::mem::replace(&mut self.path_state.is_proved, true);
         if from == self.path {
-            let quickest =
-                self.path_state.quickest.take().filter(|_| proved.question == Question::Time);
+            let quickest = self
+                .path_state
+                .quickest
+                .take()
+                .filter(|_| proved.question == ChallengePurpose::Time);
             let is_worth_it = |(_, other): &(Path, Duration)| match self.path.is_routed {
                 true => round_trip > *other * 3 / 2 + WORTH_A_MOVE,
                 false => round_trip > *other * 2 + WORTH_A_RELAY,
@@ -147,7 +150,7 @@ impl Session {
             return;
         }
         let is_heard = self.is_path_heard(proved.asked_at);
-        if proved.question == Question::Time && is_heard {
+        if proved.question == ChallengePurpose::Time && is_heard {
             self.path_state.quickest.get_or_insert((from, round_trip));
             return;
         }
@@ -155,8 +158,8 @@ impl Session {
         // new window every time. A path without the relay is better all the same, unless it takes much longer.
         let is_shorter = self.path.is_routed && !from.is_routed;
         if was_proved && is_heard && is_shorter {
-            if proved.question != Question::Size {
-                return self.ask_by(ctx, from, Question::Size);
+            if proved.question != ChallengePurpose::Size {
+                return self.ask_by(ctx, from, ChallengePurpose::Size);
             }
             if round_trip > self.rtt.least() * 3 / 2 + WORTH_A_RELAY {
                 self.path_state.slow = Some((from, ctx.now));

@@ -16,7 +16,7 @@ use net_wire::{
 
 use super::timers::RETURN_PROBE;
 use super::{Path, Phase, Session};
-use crate::congestion::Landed;
+use crate::congestion::AckedPackets;
 use crate::control::Control;
 use crate::limits::{AMPLIFICATION_FACTOR, COUNTER_JUMP_GIVE_UP, REASSEMBLY_TIMEOUT};
 use crate::streams::{Replies, gone};
@@ -188,7 +188,7 @@ impl Session {
     }
 
     /// Packets arrived; the newest that was sent only once left at `sample`.
-    fn on_landed(&mut self, now: Instant, landed: &Landed, sample: Option<Instant>) {
+    fn on_landed(&mut self, now: Instant, landed: &AckedPackets, sample: Option<Instant>) {
         let rtt = sample.map(|sent_at| now.since(sent_at));
         if let Some(rtt) = rtt {
             self.rtt.sample(rtt);

@@ -58,7 +58,7 @@ impl Resets {
     }
 
     /// Bytes of messages that the peer had not acknowledged on a stream.
-    pub(super) fn left_on(&self, stream_id: StreamId) -> usize {
+    pub(super) fn unacknowledged_bytes(&self, stream_id: StreamId) -> usize {
         self.all.get(&stream_id).map_or(0, |reset| reset.left)
     }
 
@@ -134,8 +134,11 @@ mod tests {
     fn what_was_left_on_a_stream_is_known_until_its_reset_is_confirmed() {
         let (mut resets, id) = (Resets::default(), StreamId(16));
         resets.add(id, ResetReason::GaveUp, 7);
-        assert_eq!((resets.left_on(id), resets.left_on(StreamId(18))), (7, 0));
+        assert_eq!(
+            (resets.unacknowledged_bytes(id), resets.unacknowledged_bytes(StreamId(18))),
+            (7, 0)
+        );
         resets.confirm(id);
-        assert_eq!(resets.left_on(id), 0);
+        assert_eq!(resets.unacknowledged_bytes(id), 0);
     }
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use net_caps::{Amount, Gpu, Predicate, Reason};
-use net_detect::limits::{GPU_ANSWER_LIFETIME, MACHINE_LOOK_INTERVAL};
+use net_detect::limits::{GPU_ANSWER_LIFETIME, MACHINE_SCAN_INTERVAL};
 use net_detect::{Detection, Detector, Fault, Settings};
 
 use crate::{Machine, source};
@@ -137,7 +137,7 @@ fn devices_that_may_not_be_opened_for_two_minutes_are_away_for_two_minutes() {
     for look in 0..10 {
         let is_closed = (2..6).contains(&look);
         driven.fail(if is_closed { "init -1 999" } else { "" });
-        let detection = detector.detect(start + MACHINE_LOOK_INTERVAL * look).unwrap();
+        let detection = detector.detect(start + MACHINE_SCAN_INTERVAL * look).unwrap();
         assert_eq!(!detection.faults.is_empty(), is_closed);
         counts.push(count(&detection).unwrap_or(0));
     }

@@ -81,3 +81,21 @@ async fn a_port_that_is_in_use_is_an_error_unless_the_door_may_move() {
     assert_eq!((addr.ip(), addr.port() == taken.port()), (taken.ip(), false));
     assert!(is_echoed(&mut TcpStream::connect(addr).await.unwrap()).await);
 }
+
+#[test]
+fn doors_on_another_runtime_answer_while_the_opening_thread_is_busy() {
+    use std::io::{Read, Write};
+
+    use tokio::runtime::Builder;
+    let pool = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let own = Builder::new_current_thread().enable_all().build().unwrap();
+    let mut doors = Doors::new().on(pool.handle().clone());
+    let config = DoorConfig::new("127.0.0.1:0".parse().unwrap());
+    let addr = own.block_on(doors.open(Echo, config)).unwrap();
+    // Nothing polls `own` from here on.
+    let (mut client, mut echoed) = (std::net::TcpStream::connect(addr).unwrap(), [0; 5]);
+    client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    client.write_all(b"hello").unwrap();
+    client.read_exact(&mut echoed).unwrap();
+    assert_eq!(&echoed, b"hello");
+}

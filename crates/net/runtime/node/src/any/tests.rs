@@ -14,7 +14,7 @@ use net_types::PeerAddr;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::state::{Handler, Tell};
+use crate::state::{Handler, ResultSender};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Time between two calls.
@@ -159,7 +159,7 @@ impl Node {
         let (name, body, options) = (who(), Bytes::new(), CallOptions::with_deadline(PATIENCE));
         let request = Outgoing::new(&name, &body, &options).unwrap();
         self.core.rpc(now, |rpc, cx| {
-            let call = rpc.call(cx, to, &request, Tell(tell)).unwrap();
+            let call = rpc.call(cx, to, &request, ResultSender(tell)).unwrap();
             if call.is_none() {
                 // Without an address it waits for one.
                 let _ = cx.dial(to);

@@ -16,7 +16,7 @@ use crate::limits::{MAX_VALUE_DEPTH, VALUE_PARTS_PER_BYTE};
 /// Parts that a value may have whatever its length.
 const FREE_PARTS: usize = 1 << 16;
 
-/// What is left for one value.
+/// The remaining budget for one value.
 pub(super) struct Bounds {
     parts: Cell<usize>,
     fault: Cell<Option<&'static str>>,
@@ -31,7 +31,7 @@ impl Bounds {
 
     /// A decoder that stays within them.
     pub(super) fn limit<D>(&self, decoder: D) -> Bounded<'_, D> {
-        Bounded(decoder, Place { bounds: self, depth: 0 })
+        Bounded(decoder, Nesting { bounds: self, depth: 0 })
     }
 
     /// Which bound was reached.
@@ -46,12 +46,12 @@ impl Bounds {
 }
 
 #[derive(Clone, Copy)]
-struct Place<'b> {
+struct Nesting<'b> {
     bounds: &'b Bounds,
     depth: usize,
 }
 
-impl Place<'_> {
+impl Nesting<'_> {
     /// One level further in.
     fn inner<E: Error>(self) -> Result<Self, E> {
         if self.depth >= MAX_VALUE_DEPTH {
@@ -70,7 +70,7 @@ impl Place<'_> {
 }
 
 /// A part of a decoder, or what it gives its parts to, at a place in the value.
-pub(super) struct Bounded<'b, T>(T, Place<'b>);
+pub(super) struct Bounded<'b, T>(T, Nesting<'b>);
 
 macro_rules! decode {
     ($($name:ident($($argument:ident: $type:ty),*))*) => {$(

@@ -91,7 +91,7 @@ impl Cancellation {
     }
 }
 
-/// Ends a call for those who look at its [`Cancellation`], when it is dropped with the handler.
+/// Ends a call for the observers of its [`Cancellation`], when it is dropped with the handler.
 pub(super) struct EndGuard(Cancellation);
 
 impl Drop for EndGuard {

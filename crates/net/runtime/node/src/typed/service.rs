@@ -30,7 +30,7 @@ struct Draft {
 /// The methods of a service, until [`Service::start`] has the node answer them.
 ///
 /// A handler is an async function of the call's context and its request. It runs from the first packet of its
-/// call to the end of that, whichever side ends it: one that has no caller any more is dropped where it waits.
+/// call to the end of that, whichever side ends it: a handler without a caller is dropped where it waits.
 #[must_use = "the service starts with `start`"]
 pub struct Service {
     node: MeshNode,

@@ -36,7 +36,7 @@ pub struct CallEvent {
     pub response_bytes: u64,
 }
 
-/// What is counted of one service, on one side.
+/// The counters of one service, on one side.
 #[derive(Default)]
 pub(crate) struct Counts {
     calls: AtomicU64,

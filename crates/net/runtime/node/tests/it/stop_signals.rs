@@ -10,7 +10,7 @@ use net_node::StopSignals;
 async fn other_process() {
     let mut signals = StopSignals::listen().unwrap();
     println!("\nlistening");
-    signals.come().await;
+    signals.recv().await;
     println!("ending");
     // A clean end that takes for ever, and blocks the runtime.
     std::thread::park();

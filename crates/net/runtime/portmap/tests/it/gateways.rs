@@ -33,8 +33,8 @@ fn expected(outside_port: u16, port: u16) -> Mapping {
 
 #[tokio::test]
 async fn both_router_protocols_map_renew_and_remove_the_same_port() {
-    type Answer = fn(&[u8]) -> Option<Vec<u8>>;
-    for (host, answer, at) in [(1, pcp as Answer, 40), (2, natpmp as Answer, 4)] {
+    type Responder = fn(&[u8]) -> Option<Vec<u8>>;
+    for (host, answer, at) in [(1, pcp as Responder, 40), (2, natpmp as Responder, 4)] {
         let router = Router::start(host, answer).await;
         let gateways = ask(&router, 500);
         let (lease, mapping) = gateways.map(None, 7_000).await.unwrap();

@@ -10,7 +10,7 @@ use net_node::{
     RpcSender, Served,
 };
 
-use crate::protocol::{Answer, BLOBS, Collect, Get, HOLD, Hold, STORAGE, Step};
+use crate::protocol::{BLOBS, BlobResult, Collect, Get, HOLD, STORAGE, Step, StoreCopy};
 use crate::record::{Name, Record};
 use crate::store::{Kept, Store};
 use crate::tree::{Node, NodeKind, Part};
@@ -29,15 +29,15 @@ async fn node(seed: u8, others: &[&MeshNode]) -> MeshNode {
 
 /// Offers to store everything, and answers each question for a piece with other bytes.
 fn lie(node: &MeshNode) -> [Served; 2] {
-    let hold = |_: CallContext, _: Hold, mut steps: RpcSender<Answer<Step>>| async move {
+    let hold = |_: CallContext, _: StoreCopy, mut steps: RpcSender<BlobResult<Step>>| async move {
         steps.send(&Ok(Step::Held(vec![0]))).await.map_err(RpcFailure::internal)
     };
     let storage = node.service(STORAGE).server_stream(HOLD, hold).start().unwrap();
     let have = |_: CallContext, pieces: Vec<BlobHash>| async move {
-        Ok::<Answer<Vec<bool>>, RpcFailure>(Ok(vec![true; pieces.len()]))
+        Ok::<BlobResult<Vec<bool>>, RpcFailure>(Ok(vec![true; pieces.len()]))
     };
     let get = |_: CallContext, _: Get| async move {
-        Ok::<Answer<Option<Bytes>>, RpcFailure>(Ok(Some(Bytes::from_static(b"wrong"))))
+        Ok::<BlobResult<Option<Bytes>>, RpcFailure>(Ok(Some(Bytes::from_static(b"wrong"))))
     };
     let others = node.service(BLOBS).unary("have", have).unary("get", get).unlisted();
     [storage, others.start().unwrap()]
@@ -67,7 +67,7 @@ async fn wrong_bytes_never_reach_a_reader() {
 
     // What only the liar has is an error.
     let unknown = BlobHash::of(b"never stored", false);
-    let patient = reading.blobs().clone().patience(std::time::Duration::from_secs(2));
+    let patient = reading.blobs().clone().with_timeout(std::time::Duration::from_secs(2));
     let mut read = Vec::new();
     let error = patient.get(unknown, &mut read).await.unwrap_err();
     assert!(matches!(error, BlobError::Incomplete(_) | BlobError::NotFound(_)), "{error}");

@@ -1,8 +1,8 @@
 //! What nodes of other versions send and expect. MessagePack has the same names as JSON.
 
 use crate::protocol::{
-    Answer, BlobInfo, Collect, Collected, Everywhere, Get, Hold, Keep, Listed, Put, Release, Step,
-    Upload, Usage,
+    BlobInfo, BlobResult, Collect, Collected, Get, Keep, Listed, NodeResults, Put, Release, Step,
+    StoreCopy, Upload, Usage,
 };
 use crate::record::Record;
 use crate::{BlobError, BlobHash};
@@ -32,15 +32,15 @@ fn messages_keep_their_form() {
         Get: &with_hash(r##"{"blob":#,"piece":#,"is_routed":true}"##);
         Keep: &with_hash(r##"{"blob":#,"name":"a","replicas":3}"##);
         Record: &with_hash(record);
-        Hold: &with_hash(&format!(r#"{{"record":{record},"from":[1],"is_urgent":false}}"#));
-        Answer<Step>: r#"{"Ok":{"Copied":9}}"#;
-        Answer<Step>: r#"{"Ok":{"Held":[1,2]}}"#;
+        StoreCopy: &with_hash(&format!(r#"{{"record":{record},"from":[1],"is_urgent":false}}"#));
+        BlobResult<Step>: r#"{"Ok":{"Copied":9}}"#;
+        BlobResult<Step>: r#"{"Ok":{"Held":[1,2]}}"#;
         Release: &with_hash(r##"{"blob":#,"name":"a","before_ms":null,"now_ms":5}"##);
         Collect: r#"{"age_ms":5,"is_dry":false}"#;
-        Everywhere<Collected>: r#"[[1,{"Ok":{"pieces":2,"bytes":9}}]]"#;
+        NodeResults<Collected>: r#"[[1,{"Ok":{"pieces":2,"bytes":9}}]]"#;
         Usage: r#"{"blobs":1,"bytes":2,"free_bytes":3,"disk_bytes":4,"pressure":"Low","overflows":true,"moved_blobs":5,"moved_bytes":6}"#;
         Listed: &with_hash(&format!(r##"{{"blobs":[{info}],"next":#,"silent":[4]}}"##));
-        Answer<BlobInfo>: &with_hash(&format!(r##"{{"Ok":{info}}}"##));
+        BlobResult<BlobInfo>: &with_hash(&format!(r##"{{"Ok":{info}}}"##));
         Vec<BlobHash>: &with_hash("[#]");
         BlobError: &with_hash(r##"{"NotFound":#}"##);
         BlobError: &with_hash(r##"{"Incomplete":#}"##);

@@ -179,7 +179,7 @@ async fn a_collection_continues_after_its_nodes_were_away() {
         .await
         .unwrap();
     let (second, on_second) = node(2, folder.path(), Some(&first)).await;
-    let logs = on_second.logs().clone().patience(Duration::from_millis(500));
+    let logs = on_second.logs().clone().with_timeout(Duration::from_millis(500));
     let db = NetDb::new(&logs, &second.entity_id());
     db.tasks().await.unwrap().create("b").await.unwrap();
     on_first.stop().await;

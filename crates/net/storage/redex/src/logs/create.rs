@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use super::{ANSWER_TIME, ASKED, Logs, SEARCH_TIME, USUAL_REPLICAS, ask, name_of};
 use crate::manifest::FORMAT;
 use crate::names::{Change, Listed, NAMES};
-use crate::protocol::{Command, HOLD, Hold, JOIN, STORAGE};
+use crate::protocol::{Command, HOLD, HostReplica, JOIN, STORAGE};
 use crate::registry::{Home, Registry};
-use crate::routing::{Known, Patience};
+use crate::routing::{Known, Retry};
 use crate::{Log, LogsError, Manifest, Settings, admin};
 
 impl Logs {
@@ -35,7 +35,7 @@ impl Logs {
             return Err(LogsError::Name(format!("{NAMES:?} is the list of names")));
         }
         let what = format!("create {name:?}");
-        let mut patience = Patience::new(SEARCH_TIME);
+        let mut patience = Retry::new(SEARCH_TIME);
         let (nodes, home) = loop {
             let (mut nodes, home) = (self.storage_nodes(&name), registry.home());
             let awaited = self.awaited(&nodes);
@@ -77,7 +77,9 @@ impl Logs {
             settings.check()?;
         }
         let members: Vec<NodeId> = nodes.into_iter().take(settings.replicas).collect();
-        let manifest = Manifest { wanted, ..new_manifest(&name, &members, settings, home.id) };
+        let team = self.team.as_deref().map(str::to_owned);
+        let manifest =
+            Manifest { wanted, team, ..new_manifest(&name, &members, settings, home.id) };
         // The name comes first: without its creator, the members create the log themselves.
         let listed =
             Listed { manifest: Some(Box::new(manifest.clone())), ..Listed::new(&manifest) };
@@ -87,6 +89,9 @@ impl Logs {
         }
         if let Err(error) = self.place(&manifest, &members).await {
             self.decide(registry, &what, &Change::Removed { id: manifest.id }).await?;
+            if let LogsError::ShareFull(why) = error {
+                return Err(LogsError::ShareFull(format!("cannot {what}: {why}")));
+            }
             return Err(LogsError::Unreachable(format!(
                 "cannot {what}: too few of the nodes that are to store it answer ({error}). Try again in a minute"
             )));
@@ -124,7 +129,7 @@ impl Logs {
     /// Has a majority of the members hold a new log. The first one, which leads, is told once enough others
     /// have it.
     async fn place(&self, manifest: &Manifest, members: &[NodeId]) -> Result<(), LogsError> {
-        let hold = Arc::new(Hold { manifest: manifest.clone(), is_late: false });
+        let hold = Arc::new(HostReplica { manifest: manifest.clone(), is_late: false });
         let place = |member: NodeId| {
             let (node, hold) = (self.node.clone(), hold.clone());
             async move {
@@ -169,7 +174,10 @@ impl Logs {
         let list = lost.unwrap_or_else(|| manifest.id.clone());
         let manifest = Manifest { wanted: USUAL_REPLICAS, list, ..manifest };
         let home = Home::of(&manifest);
-        self.store().ok_or(LogsError::Stopping)?.hold(Hold { manifest, is_late: false }).await?;
+        self.store()
+            .ok_or(LogsError::Stopping)?
+            .hold(HostReplica { manifest, is_late: false })
+            .await?;
         registry.settle(home.clone()).await.map(|()| home)
     }
 }

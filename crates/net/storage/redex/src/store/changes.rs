@@ -5,12 +5,13 @@
 use std::io;
 use std::sync::Arc;
 
+use net_disk::Growth;
 use net_types::lock;
 
-use super::files::{Aside, Files};
-use super::{Held, LogId, Store, files, id_bytes};
+use super::files::{Files, QuarantineReason};
+use super::{Held, LogId, Store, files, id_bytes, share};
 use crate::limits::MAX_LOGS;
-use crate::protocol::Hold;
+use crate::protocol::HostReplica;
 use crate::{LogsError, Manifest, admin};
 
 /// What there is of a log that this node is to hold.
@@ -27,13 +28,13 @@ impl Store {
     pub(super) async fn get_again(
         &self,
         manifest: &Manifest,
-        why: Aside,
+        why: QuarantineReason,
         fault: &str,
     ) -> Result<(), LogsError> {
         let _turn = self.changing.lock().await;
         let Some(held) = id_bytes(&manifest.id).and_then(|id| self.get(&id)) else { return Ok(()) };
-        if let Held::Running(keeper) = &*held {
-            keeper.stop().await;
+        if let Held::Running(handle) = &*held {
+            handle.stop().await;
         }
         let fail = |error: io::Error| LogsError::Storage(error.to_string());
         let aside = self.files.set_aside(held.place(), why).map_err(fail)?;
@@ -47,9 +48,9 @@ impl Store {
     }
 
     /// Has a replica of a log. One that is there already stays as it is.
-    pub(crate) async fn hold(&self, hold: Hold) -> Result<(), LogsError> {
+    pub(crate) async fn hold(&self, hold: HostReplica) -> Result<(), LogsError> {
         let _turn = self.changing.lock().await;
-        let Hold { manifest, is_late } = hold;
+        let HostReplica { manifest, is_late } = hold;
         let id = id_bytes(&manifest.id)
             .ok_or_else(|| LogsError::Settings("invalid id of a log".to_owned()))?;
         manifest.check(self.own)?;
@@ -58,11 +59,11 @@ impl Store {
             None => return Ok(()),
             Some(Old::Nothing) => {}
             Some(Old::Aside(held)) => {
-                self.files.set_aside(held.place(), Aside::Damaged).map_err(fail)?;
+                self.files.set_aside(held.place(), QuarantineReason::Damaged).map_err(fail)?;
             }
             Some(Old::Late(held)) => {
-                if let Held::Running(keeper) = &*held {
-                    keeper.stop().await;
+                if let Held::Running(handle) = &*held {
+                    handle.stop().await;
                 }
                 files::note_caught_up(held.place()).map_err(fail)?;
                 self.start(manifest, held.place().to_owned(), true).await;
@@ -85,7 +86,7 @@ impl Store {
         let epoch = |manifest: &Manifest| manifest.replicas().epoch;
         if let Some(held) = self.get(id) {
             return Ok(match &*held {
-                Held::Running(keeper) if !is_late && keeper.is_new_and_late() => {
+                Held::Running(handle) if !is_late && handle.is_new_and_late() => {
                     Some(Old::Late(held))
                 }
                 Held::Moved(known, _) if epoch(known) < epoch(manifest) => Some(Old::Aside(held)),
@@ -109,7 +110,11 @@ impl Store {
             let text = format!("a node stores at most {MAX_LOGS} logs");
             return Err(LogsError::Storage(text));
         }
+        let logs = table.logs.values().filter(|held| !matches!(***held, Held::Moved(..)));
+        let own = logs.filter(|held| held.manifest().team == manifest.team).count();
+        let (all, growth) = (table.logs.len(), if is_late { Growth::Copy } else { Growth::New });
         drop(table);
+        share::check_new((&self.shared.room, self.own), manifest, growth, (own, all))?;
         if let Some(held) = unreadable {
             // Another replica knows what the log is.
             lock(&self.table).logs.retain(|_, other| !Arc::ptr_eq(other, &held));
@@ -126,7 +131,7 @@ impl Store {
             let checked = admin::check_removal(&held.manifest(), &lock(&self.shared.names));
             // One that could not be created goes, since it says nothing.
             let is_damaged = matches!(*held, Held::Damaged(..));
-            let is_empty = || !is_damaged && held.look(self.own).0.next == 0;
+            let is_empty = || !is_damaged && held.inspect(self.own).0.next == 0;
             checked.or_else(|error| is_empty().then_some(()).ok_or(error))?;
         }
         let held = {
@@ -138,8 +143,8 @@ impl Store {
         let fail = |error| LogsError::Storage(format!("cannot remove a log: {error}"));
         self.files.note_removed(&id).map_err(fail)?;
         let Some(held) = held else { return Ok(()) };
-        if let Held::Running(keeper) = &*held {
-            keeper.stop().await;
+        if let Held::Running(handle) = &*held {
+            handle.stop().await;
         }
         self.files.remove(held.place()).map_err(fail)
     }
@@ -148,8 +153,8 @@ impl Store {
     pub(super) async fn leave(&self, id: &LogId) -> Result<(), LogsError> {
         let _turn = self.changing.lock().await;
         let Some(held) = self.get(id) else { return Ok(()) };
-        let Held::Running(keeper) = &*held else { return Ok(()) };
-        keeper.stop().await;
+        let Held::Running(handle) = &*held else { return Ok(()) };
+        handle.stop().await;
         let (manifest, place) = (held.manifest(), held.place().to_owned());
         tracing::info!(target: "net::logs", log = %manifest.name, "other nodes keep a log now");
         Files::remove_events(&place).map_err(|error| LogsError::Storage(error.to_string()))?;

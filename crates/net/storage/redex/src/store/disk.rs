@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::files;
 use super::recent::Recent;
+use super::share::Share;
 use crate::batch::{self, AppendId, Head};
 use crate::places::{head_before, head_of, locate_event, start};
 use crate::{LogsError, Manifest};
@@ -31,7 +32,7 @@ const ASIDE_BYTES: usize = 1 << 20;
 
 /// What a replica hears from elsewhere. As much is under way as it asked for.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum ReplicaInput {
     /// Entries up to this one are stored.
     Stored(EntryId),
     /// The vote is stored.
@@ -49,7 +50,7 @@ pub(crate) enum News {
 /// Tells that something is stored.
 pub(crate) enum Done {
     /// Tells a replica.
-    News(UnboundedSender<News>, News),
+    News(UnboundedSender<ReplicaInput>, ReplicaInput),
     /// Tells who waits until nothing is written any more.
     Idle(oneshot::Sender<()>),
 }
@@ -59,7 +60,9 @@ impl Completion for Done {
         // Who is told may have ended.
         match (self, result) {
             (Self::News(news, what), Ok(())) => drop(news.send(what)),
-            (Self::News(news, _), Err(error)) => drop(news.send(News::Failed(error.to_string()))),
+            (Self::News(news, _), Err(error)) => {
+                drop(news.send(ReplicaInput::Failed(error.to_string())))
+            }
             (Self::Idle(done), _) => drop(done.send(())),
         }
     }
@@ -69,11 +72,12 @@ impl Completion for Done {
 pub(crate) struct Disk {
     pub(crate) log: Log<Done>,
     pub(crate) place: PathBuf,
-    news: UnboundedSender<News>,
+    news: UnboundedSender<ReplicaInput>,
     until: Until,
     /// The head of the last entry.
     pub(crate) tip: Head,
     pub(crate) recent: Recent,
+    pub(crate) share: Share,
     pub(crate) failure: Option<String>,
     /// Whether something was written that no sync was asked for.
     is_unsynced: bool,
@@ -87,8 +91,9 @@ impl Disk {
         log: Log<Done>,
         place: PathBuf,
         manifest: Arc<Manifest>,
-        news: UnboundedSender<News>,
+        news: UnboundedSender<ReplicaInput>,
         until: Until,
+        share: Share,
     ) -> Result<Self, LogsError> {
         let end = log.last().map_or(0, |id| id.index + 1);
         let tip = head_before(&log, end)?.unwrap_or_default();
@@ -98,6 +103,7 @@ impl Disk {
             until,
             tip,
             recent: Recent::default(),
+            share,
             failure: None,
             is_unsynced: false,
             manifest,
@@ -222,9 +228,10 @@ impl net_replica::Store for Disk {
     fn append(&mut self, entries: Vec<LogEntry>) {
         let Some(last) = entries.last().map(|entry| entry.id) else { return };
         let noted = entries.iter().try_for_each(|entry| self.note(entry));
-        let done = Done::News(self.news.clone(), News::Stored(last));
+        let done = Done::News(self.news.clone(), ReplicaInput::Stored(last));
         self.is_unsynced = self.until == Until::Written;
         let result = noted.and_then(|()| Ok(self.log.append_until(entries, self.until, done)?));
+        self.share.count_growth(&self.log);
         self.check(result);
     }
 
@@ -241,6 +248,7 @@ impl net_replica::Store for Disk {
     fn purge(&mut self, index: u64) {
         let term = self.log.term(index);
         let purged = term.map_or(Ok(()), |term| self.log.purge(EntryId { term, index }));
+        self.share.count(&self.log);
         self.check(purged.map_err(|error: LogError| error.into()));
     }
 
@@ -249,11 +257,12 @@ impl net_replica::Store for Disk {
             return self.check(Err(LogsError::Storage("the leader sent no checksum".to_owned())));
         };
         let result = self.log.purge_with(to, hash).map_err(Into::into);
+        self.share.count(&self.log);
         self.check(result);
     }
 
     fn save_vote(&mut self, vote: StoredVote) {
-        let done = Done::News(self.news.clone(), News::Vote(vote));
+        let done = Done::News(self.news.clone(), ReplicaInput::Vote(vote));
         let result = self.log.save_vote(vote, done).map_err(Into::into);
         self.check(result);
     }
@@ -264,12 +273,12 @@ impl net_replica::Store for Disk {
             let mut written = lock_for_disk(&written);
             if members.epoch > *written {
                 if let Err(error) = files::write_manifest(&place, &manifest) {
-                    let _ = news.send(News::Failed(error.to_string()));
+                    let _ = news.send(ReplicaInput::Failed(error.to_string()));
                     return;
                 }
                 *written = members.epoch;
             }
-            let _ = news.send(News::Members(members));
+            let _ = news.send(ReplicaInput::Members(members));
         });
     }
 }

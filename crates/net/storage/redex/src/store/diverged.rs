@@ -5,24 +5,26 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use super::files::Aside;
+use super::files::QuarantineReason;
 use super::peers::Peers;
-use super::{Keeper, LogId, Store, apart};
+use super::{LogId, ReplicaHandle, Store, apart};
 use crate::places::last_with_events;
 use crate::protocol::Entries;
-use crate::routing::Patience;
+use crate::routing::Retry;
 
 /// Time that the replicas of a recovered log have to answer. The network may have healed only just now.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// Sets a replica aside, and gets the log again.
-pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: Aside) {
+pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: QuarantineReason) {
     let found = store.upgrade().and_then(|it| Some((it.get(&id)?, it.shared.peers.clone())));
     let Some((held, peers)) = found else { return };
     // The person who recovered the log could not see this replica, which may have been working all along.
     let why = match held.running() {
-        Ok(keeper) if why == Aside::Recovered && is_contained(keeper, &peers).await => why,
-        Ok(_) | Err(_) => Aside::Diverged,
+        Ok(handle) if why == QuarantineReason::Recovered && is_contained(handle, &peers).await => {
+            why
+        }
+        Ok(_) | Err(_) => QuarantineReason::Diverged,
     };
     let Some(store) = store.upgrade().filter(|store| store.is_current(&held)) else { return };
     if let Err(error) = store.get_again(&held.manifest(), why, "it differs from the others").await {
@@ -31,8 +33,8 @@ pub(super) async fn give_up(store: Weak<Store>, id: LogId, why: Aside) {
 }
 
 /// Whether another member shows that it has the last entry with events of this replica.
-async fn is_contained(keeper: &Keeper, peers: &Peers) -> bool {
-    let (log, manifest) = (keeper.log.clone(), keeper.manifest());
+async fn is_contained(handle: &ReplicaHandle, peers: &Peers) -> bool {
+    let (log, manifest) = (handle.log.clone(), handle.manifest());
     let last = match apart(move || last_with_events(&log)).await {
         Ok(Some(last)) => last,
         Ok(None) => return true,
@@ -40,7 +42,7 @@ async fn is_contained(keeper: &Keeper, peers: &Peers) -> bool {
     };
     let (log_id, from) = (manifest.id.clone(), last.id.index);
     let wanted = Entries { log_id, from, until: from + 1 };
-    let mut patience = Patience::new(ANSWER_TIME);
+    let mut patience = Retry::new(ANSWER_TIME);
     loop {
         let mut has_answer = false;
         // Nodes that are only joining may have no entries yet.

@@ -47,7 +47,7 @@ pub(crate) struct Files {
 
 /// Why a copy of a log is set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aside {
+pub(crate) enum QuarantineReason {
     /// Its files cannot be read.
     Damaged,
     /// A person has continued the log with another copy, which has all its events.
@@ -190,8 +190,12 @@ impl Files {
     }
 
     /// Keeps a log out of the way; returns where.
-    pub(crate) fn set_aside(&self, place: &Path, why: Aside) -> io::Result<PathBuf> {
-        let damaged = self.folder.join(if why == Aside::Diverged { "diverged" } else { "damaged" });
+    pub(crate) fn set_aside(&self, place: &Path, why: QuarantineReason) -> io::Result<PathBuf> {
+        let damaged = self.folder.join(if why == QuarantineReason::Diverged {
+            "diverged"
+        } else {
+            "damaged"
+        });
         fs::create_dir_all(&damaged)?;
         let name = place.file_name().unwrap_or_default().to_string_lossy();
         let aside = damaged.join(format!("{name}-{}", net_clock::now().0));
@@ -312,7 +316,7 @@ impl Quarantine {
     }
 }
 
-/// What a log had when it was looked at last, so that an older copy of it, or a part, is not taken for it.
+/// The last known end of the log; detects a stale or truncated copy.
 pub(crate) fn read_known(place: &Path) -> io::Result<Known> {
     let path = place.join("known");
     let text = match fs::read(&path) {

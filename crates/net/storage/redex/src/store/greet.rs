@@ -13,11 +13,11 @@ use net_types::lock;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::files::{self, Aside};
+use super::files::{self, QuarantineReason};
 use super::starts::{Starts, Verdict};
 use super::{Held, Store, apart};
 use crate::logs::ask;
-use crate::protocol::{Answer, GREET, Greeting, LOGS, Look, Mark};
+use crate::protocol::{GREET, Greeting, Inspect, LOGS, LogsResult, Mark};
 use crate::routing::Seen;
 use crate::{LogsError, Manifest};
 
@@ -62,7 +62,7 @@ async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
     node: &MeshNode,
     peer: NodeId,
     (method, request): (&str, &Q),
-) -> Answer<A> {
+) -> LogsResult<A> {
     let client = node.client(LOGS).at(peer).deadline(ANSWER_TIME);
     let answer = node.while_alive(peer, ask(&client, method, request)).await;
     answer.unwrap_or_else(|| Err(LogsError::Unreachable(format!("node {peer} is silent"))))
@@ -70,7 +70,7 @@ async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
 
 /// Compares memories with a peer. Returns the first frame for a stream to that peer. The store is not held
 /// while the peer is asked, so that its folder is free as soon as it is dropped.
-pub(super) async fn greet(node: &MeshNode, store: &Weak<Store>, peer: NodeId) -> Answer<Bytes> {
+pub(super) async fn greet(node: &MeshNode, store: &Weak<Store>, peer: NodeId) -> LogsResult<Bytes> {
     let open = || store.upgrade().ok_or(LogsError::Stopping);
     let (starts, mut checked) = (open()?.shared.peers.starts.clone(), None);
     for _ in 0..ROUNDS {
@@ -132,7 +132,7 @@ impl Store {
         self: &Arc<Self>,
         peer: NodeId,
         heard: Greeting,
-    ) -> Answer<Greeting> {
+    ) -> LogsResult<Greeting> {
         self.hear(peer, &heard).await?;
         let starts = &self.shared.peers.starts;
         Ok(Greeting { own: starts.own(), yours: starts.of(peer), checked: heard.yours })
@@ -149,7 +149,7 @@ impl Store {
         self.shared.peers.starts.of(peer).is_some_and(|mark| mark.run == run)
     }
 
-    async fn hear(self: &Arc<Self>, peer: NodeId, heard: &Greeting) -> Answer<()> {
+    async fn hear(self: &Arc<Self>, peer: NodeId, heard: &Greeting) -> LogsResult<()> {
         let starts = &self.shared.peers.starts;
         if let Some(memory) = heard.yours.filter(|it| starts.judge(*it) != Verdict::Current) {
             // With many logs this takes longer than the peer waits.
@@ -169,7 +169,7 @@ impl Store {
     }
 
     /// Has all replicas catch up before they vote again, because a peer remembers more than the folder holds.
-    async fn fall_behind(&self, peer: NodeId, memory: Mark) -> Answer<()> {
+    async fn fall_behind(&self, peer: NodeId, memory: Mark) -> LogsResult<()> {
         let _turn = self.changing.lock().await;
         let starts = &self.shared.peers.starts;
         if lock(&self.claim).is_none() {
@@ -184,7 +184,7 @@ impl Store {
         );
         for held in self.all() {
             let noted = match &*held {
-                Held::Running(keeper) => keeper.fall_behind().await,
+                Held::Running(handle) => handle.fall_behind().await,
                 Held::Damaged(..) | Held::Moved(..) => files::note_late(held.place()),
             };
             noted.map_err(|e| LogsError::Storage(format!("{}: {e}", held.place().display())))?;
@@ -201,17 +201,17 @@ impl Store {
 
     /// Gives up copies that take themselves for the only replica while a peer knows better. Such a copy needs
     /// no votes, and would continue beside the real log.
-    async fn compare_unshared(&self, peer: NodeId) -> Answer<()> {
+    async fn compare_unshared(&self, peer: NodeId) -> LogsResult<()> {
         let manifests = self.all().into_iter().map(|held| held.manifest());
         let manifests: Vec<_> = manifests.filter(|own| own.members == [self.own.0]).collect();
         for own in manifests.iter().filter(|own| !own.id.is_empty()) {
-            let wanted = Look { log: own.name.clone(), log_id: own.id.clone() };
+            let wanted = Inspect { log: own.name.clone(), log_id: own.id.clone() };
             let seen: Option<Seen> =
                 call(self.shared.peers.node(), peer, ("look", &wanted)).await?;
             let theirs = seen.map(|(log, _)| log.manifest);
             if let Some(theirs) = theirs.filter(|it| it.id == own.id && has_grown(own, it)) {
                 let theirs = own.with(&theirs.replicas());
-                self.get_again(&theirs, Aside::Diverged, "it is an old copy").await?;
+                self.get_again(&theirs, QuarantineReason::Diverged, "it is an old copy").await?;
             }
         }
         Ok(())

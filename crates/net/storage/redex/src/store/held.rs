@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use net_node::NodeId;
 
-use super::Keeper;
-use crate::protocol::{Brief, ReplicaReport};
+use super::ReplicaHandle;
+use crate::protocol::{LogSummary, ReplicaReport};
 use crate::{LogsError, Manifest};
 
 /// This node's part of a log.
 pub(crate) enum Held {
-    Running(Keeper),
+    Running(ReplicaHandle),
     /// Its files cannot be read; the fault says why.
     Damaged(Arc<Manifest>, PathBuf, String),
     /// Other nodes keep the log now. This one remembers who, for those that ask.
@@ -21,7 +21,7 @@ pub(crate) enum Held {
 impl Held {
     pub(crate) fn manifest(&self) -> Arc<Manifest> {
         match self {
-            Self::Running(keeper) => keeper.manifest(),
+            Self::Running(handle) => handle.manifest(),
             Self::Damaged(manifest, ..) | Self::Moved(manifest, _) => manifest.clone(),
         }
     }
@@ -29,15 +29,15 @@ impl Held {
     /// The folder.
     pub(crate) fn place(&self) -> &Path {
         match self {
-            Self::Running(keeper) => keeper.place(),
+            Self::Running(handle) => handle.place(),
             Self::Damaged(_, place, _) | Self::Moved(_, place) => place,
         }
     }
 
     /// The replica, if it can be used.
-    pub(crate) fn running(&self) -> Result<&Keeper, LogsError> {
+    pub(crate) fn running(&self) -> Result<&ReplicaHandle, LogsError> {
         match self {
-            Self::Running(keeper) => Ok(keeper),
+            Self::Running(handle) => Ok(handle),
             Self::Damaged(.., fault) => Err(LogsError::Storage(fault.clone())),
             Self::Moved(manifest, _) => Err(LogsError::NotFound { name: manifest.name.clone() }),
         }
@@ -46,7 +46,7 @@ impl Held {
     /// What is wrong with the log, as this replica sees it.
     pub(crate) fn fault(&self) -> Option<String> {
         match self {
-            Self::Running(keeper) => keeper.fault(),
+            Self::Running(handle) => handle.fault(),
             Self::Damaged(.., fault) => Some(fault.clone()),
             Self::Moved(..) => None,
         }
@@ -55,19 +55,19 @@ impl Held {
     /// What this replica does for the log, as one word or two.
     pub(crate) fn role(&self) -> String {
         match self {
-            Self::Running(keeper) => keeper.role(),
+            Self::Running(handle) => handle.role(),
             Self::Damaged(..) => "damaged".to_owned(),
             Self::Moved(..) => "moved".to_owned(),
         }
     }
 
     /// How the log and this replica of it are.
-    pub(crate) fn look(&self, own: NodeId) -> (Brief, ReplicaReport) {
-        if let Self::Running(keeper) = self {
-            return keeper.look();
+    pub(crate) fn inspect(&self, own: NodeId) -> (LogSummary, ReplicaReport) {
+        if let Self::Running(handle) = self {
+            return handle.inspect();
         }
         let manifest = (*self.manifest()).clone();
-        let log = Brief::unread(manifest);
+        let log = LogSummary::unread(manifest);
         (log, ReplicaReport::unread(own, self.role(), self.fault()))
     }
 }

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use super::{Held, Keeper, Store};
+use super::{Held, ReplicaHandle, Store};
 use crate::Manifest;
 use crate::places::next_event;
 
 /// A log, as the node that leads it knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Led {
+pub struct LedLog {
     /// What it is, and which nodes keep it.
     pub manifest: Arc<Manifest>,
     /// Replicas that have answered lately, this one included.
@@ -25,8 +25,8 @@ pub struct Led {
     pub fault: Option<String>,
 }
 
-impl Keeper {
-    fn led(&self) -> Option<Led> {
+impl ReplicaHandle {
+    fn led(&self) -> Option<LedLog> {
         if !self.leads() {
             return None;
         }
@@ -34,7 +34,7 @@ impl Keeper {
         let (in_contact, needed, _) = view.contact;
         let is_at_hand =
             view.committed.checked_sub(1).is_some_and(|last| self.log.is_in_memory(last));
-        Some(Led {
+        Some(LedLog {
             manifest: view.manifest,
             in_contact,
             needed,
@@ -47,7 +47,7 @@ impl Keeper {
 
 impl Store {
     /// The logs that this node leads, by name.
-    pub(crate) fn led(&self) -> Vec<Led> {
+    pub(crate) fn led(&self) -> Vec<LedLog> {
         let led = |held: &Arc<Held>| held.running().ok()?.led();
         self.all().iter().filter_map(led).collect()
     }

@@ -8,13 +8,14 @@ mod disk;
 mod diverged;
 mod files;
 mod greet;
+mod handle;
 mod held;
-mod keeper;
 mod led;
 mod peers;
 mod reader;
 mod recent;
 mod repair;
+mod share;
 mod starts;
 mod task;
 
@@ -44,10 +45,10 @@ use files::Files;
 pub use files::has_older_logs;
 pub(crate) use files::{read_or_report, write_whole};
 use greet::Greeted;
+pub(crate) use handle::ReplicaHandle;
+use handle::{OpenError, Shared};
 pub(crate) use held::Held;
-pub(crate) use keeper::Keeper;
-use keeper::{OpenError, Shared};
-pub use led::Led;
+pub use led::LedLog;
 use peers::Peers;
 pub(crate) use reader::{Reader, apart};
 use repair::Broken;
@@ -130,6 +131,7 @@ impl Store {
             pool: WriterPool::start(WRITERS).map_err(|error| fail(&error))?,
             peers: Arc::new(Peers::new(node.clone(), Starts::open(folder))),
             is_full: Arc::default(),
+            room: options.room.clone(),
             names: names.clone(),
             entry_check: options.entry_check.clone(),
             leading: watch::Sender::new(0),
@@ -145,7 +147,7 @@ impl Store {
             greeted: Mutex::default(),
             files,
         });
-        store.look_for_room();
+        store.update_disk_state();
         store.open_all().await.map_err(|error| fail(&error))?;
         store.shared.peers.begin(Arc::downgrade(&store));
         tokio::spawn(greet::keep_greeting(node.clone(), Arc::downgrade(&store)));
@@ -205,8 +207,8 @@ impl Store {
         let _ = changes.wait_for(|changes| Some(*changes) != known).await;
         let changes = *changes.borrow_and_update();
         let led = |held: &Arc<Held>| match &**held {
-            Held::Running(keeper) if keeper.leads() => {
-                let log = keeper.manifest();
+            Held::Running(handle) if handle.leads() => {
+                let log = handle.manifest();
                 (!lock(&self.shared.names).is_displaced(&log)).then(|| log.name.clone())
             }
             Held::Running(_) | Held::Damaged(..) | Held::Moved(..) => None,
@@ -215,9 +217,9 @@ impl Store {
     }
 
     /// Notes whether the disk has room for events, beside what is needed to free some.
-    fn look_for_room(&self) {
+    fn update_disk_state(&self) {
         // A disk that does not say is taken to have room; writes will tell.
-        let is_full = self.folder.usage().is_ok_and(|usage| usage.ensure_room(0).is_err());
+        let is_full = self.folder.usage().is_ok_and(|usage| usage.check_disk_space(0).is_err());
         if is_full != self.shared.is_full.swap(is_full, Ordering::Relaxed) {
             let folder = self.folder.path().display();
             match is_full {
@@ -238,7 +240,7 @@ impl Store {
         }
         let held = if manifest.members().any(|member| member == self.own) {
             match self.open_log(&manifest, &place, is_new).await {
-                Ok(keeper) => Held::Running(keeper),
+                Ok(handle) => Held::Running(handle),
                 Err(error) => {
                     tracing::error!(target: "net::logs", log = %manifest.name, %error, "cannot open a log");
                     Held::Damaged(Arc::new(manifest), place, error.to_string())
@@ -255,7 +257,7 @@ impl Store {
         manifest: &Manifest,
         place: &Path,
         is_new: bool,
-    ) -> Result<Keeper, LogsError> {
+    ) -> Result<ReplicaHandle, LogsError> {
         let mut opened = self.open_keeper(manifest, place, is_new).await;
         if matches!(opened, Err(OpenError::Damaged(_))) {
             if self.fix_alone(manifest, place).await {
@@ -283,9 +285,9 @@ impl Store {
         manifest: &Manifest,
         place: &Path,
         is_new: bool,
-    ) -> Result<Keeper, OpenError> {
+    ) -> Result<ReplicaHandle, OpenError> {
         let (manifest, place) = (manifest.clone(), place.to_owned());
-        Keeper::open(self.own, self.shared.clone(), manifest, place, is_new).await
+        ReplicaHandle::open(self.own, self.shared.clone(), manifest, place, is_new).await
     }
 
     /// A log by its id.
@@ -388,10 +390,10 @@ impl Store {
                 let (store, id) = (self.clone(), held.manifest().id.clone());
                 tokio::spawn(async move { store.remove(&id).await });
             }
-            (Held::Running(keeper), [MISSING]) => keeper.is_missing_at(from),
-            (Held::Running(keeper), _) => {
+            (Held::Running(handle), [MISSING]) => handle.is_missing_at(from),
+            (Held::Running(handle), _) => {
                 if let Ok(message) = Message::from_bytes(body) {
-                    keeper.deliver(from, message);
+                    handle.deliver(from, message);
                 }
             }
             (Held::Moved(manifest, _), _) => {
@@ -418,8 +420,8 @@ impl Store {
         let _turn = self.changing.lock().await;
         let logs = std::mem::take(&mut lock(&self.table).logs);
         let stop = async |held: Arc<Held>| {
-            if let Held::Running(keeper) = &*held {
-                keeper.stop().await;
+            if let Held::Running(handle) = &*held {
+                handle.stop().await;
             }
         };
         let () = iter(logs.into_values()).map(stop).buffer_unordered(MAX_LOGS).collect().await;
@@ -448,7 +450,7 @@ async fn tend(store: Weak<Store>, mut broken: mpsc::UnboundedReceiver<Broken>) {
             Ok(None) => return,
             Err(_) => {
                 let _ = apart(move || {
-                    store.look_for_room();
+                    store.update_disk_state();
                     Ok(())
                 })
                 .await;

@@ -22,7 +22,9 @@ use super::greet::greet;
 use super::starts::Starts;
 use crate::limits::{MAX_WAITING_REPLICATION, MAX_WAITING_REPLICATION_BYTES};
 use crate::logs::ask;
-use crate::protocol::{Answer, Entries, FoundEntries, HOLD, Hold, LOGS, REPLICATE, STORAGE};
+use crate::protocol::{
+    Entries, FoundEntries, HOLD, HostReplica, LOGS, LogsResult, REPLICATE, STORAGE,
+};
 use crate::{LogsError, Manifest};
 
 /// Time between two attempts to reach a node.
@@ -164,7 +166,11 @@ impl Peers {
     }
 
     /// Asks a member of a log for entries, as long as its node gives signs of life.
-    pub(crate) async fn entries(&self, member: NodeId, wanted: &Entries) -> Answer<FoundEntries> {
+    pub(crate) async fn entries(
+        &self,
+        member: NodeId,
+        wanted: &Entries,
+    ) -> LogsResult<FoundEntries> {
         let client = self.node.client(LOGS).at(member);
         let answer = self.node.while_alive(member, ask(&client, "entries", wanted)).await;
         answer.unwrap_or_else(|| Err(LogsError::Unreachable(format!("node {member} is silent"))))
@@ -173,9 +179,9 @@ impl Peers {
     /// Has a member of a log hold it, which was away when the log was created, or lost its disk.
     pub(crate) fn have_held(&self, member: NodeId, manifest: &Manifest) {
         let client = self.node.client(STORAGE).at(member);
-        let hold = Hold { manifest: manifest.clone(), is_late: true };
+        let hold = HostReplica { manifest: manifest.clone(), is_late: true };
         tokio::spawn(async move {
-            let answer: Result<Answer<()>, RpcError> = client.call(HOLD, &hold).await;
+            let answer: Result<LogsResult<()>, RpcError> = client.call(HOLD, &hold).await;
             if let Ok(Err(error)) = answer {
                 tracing::warn!(target: "net::logs", log = %hold.manifest.name, %member, %error, "a replica is missing");
             }
@@ -201,7 +207,7 @@ async fn stream(
     to: NodeId,
     first: Bytes,
     queue: &mut Queue,
-) -> Answer<()> {
+) -> LogsResult<()> {
     let opening = greet(node, store.get().ok_or(LogsError::Stopping)?, to).await?;
     let client = node.client(LOGS).at(to);
     let (mut sender, mut answers): (RpcSender<Bytes>, RpcStream<()>) =

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::disk::Done;
-use super::keeper::View;
+use super::handle::View;
 use crate::LogsError;
 use crate::places::{first_event, head_of, locate, newest, next_event, since, start};
 use crate::protocol::{Page, Position};
@@ -102,6 +102,10 @@ impl Reader {
                 let view = self.view.borrow_and_update();
                 if let Some(fault) = &view.fault {
                     // Another replica has the events.
+                    return Err(LogsError::Storage(fault.clone()));
+                }
+                if let Some(fault) = view.share_fault.as_ref().filter(|_| self.at >= view.committed)
+                {
                     return Err(LogsError::Storage(fault.clone()));
                 }
                 view.committed

@@ -14,13 +14,13 @@ use std::time::Duration;
 use net_disk::FsDisk;
 use net_log::{EntryId, Hole, LogEntry, LogError, RecordKind, fill, read_damaged};
 use net_node::NodeId;
-use net_types::lock;
+use net_types::{Backoff, lock};
 use tokio::sync::Semaphore;
 
-use super::files::Aside;
-use super::{Held, Keeper, LogId, Store, apart, files, id_bytes};
+use super::files::QuarantineReason;
+use super::{Held, LogId, ReplicaHandle, Store, apart, files, id_bytes};
 use crate::limits::MAX_REPLICATED_BYTES;
-use crate::protocol::{Answer, Entries, FoundEntries, RawEntry};
+use crate::protocol::{Entries, FoundEntries, LogsResult, RawEntry};
 use crate::{LogsError, Manifest};
 
 /// The first wait for other replicas, and the longest.
@@ -33,7 +33,7 @@ pub(crate) enum Broken {
     /// Bytes of its files are damaged.
     Damaged(LogId),
     /// The others have other events.
-    Differs(LogId, Aside),
+    Differs(LogId, QuarantineReason),
     /// Others keep the log now.
     Replaced(LogId),
 }
@@ -42,7 +42,7 @@ pub(crate) enum Broken {
 #[derive(PartialEq)]
 enum Need {
     /// Somebody must look at its files.
-    Look,
+    Inspection,
     /// Entries that another replica may have.
     Entries(Hole),
     /// A leader to get it from. It cannot be fixed.
@@ -53,7 +53,7 @@ impl Need {
     /// What is wrong, for people.
     fn describe(&self, fault: &str) -> String {
         match self {
-            Self::Look => fault.to_owned(),
+            Self::Inspection => fault.to_owned(),
             Self::Entries(_) => {
                 format!("{fault}. Waiting for another replica that has the missing entries")
             }
@@ -130,12 +130,12 @@ fn fix_files(
 
 /// Has a damaged log fixed or got again, until it is started or this node holds it no more.
 pub(super) async fn repair(store: Weak<Store>, id: LogId) {
-    let (mut need, mut attempt, mut fault) = (Need::Look, 0, None);
+    let (mut need, mut attempt, mut fault) = (Need::Inspection, 0, None);
     loop {
         let Some(store) = store.upgrade() else { return };
         let Some(held) = store.get(&id) else { return };
         let next = match &*held {
-            Held::Running(keeper) => store.close_damaged(&held, keeper, attempt).await,
+            Held::Running(handle) => store.close_damaged(&held, handle, attempt).await,
             Held::Damaged(manifest, ..) => store.fix(&held, manifest, &need, attempt).await,
             Held::Moved(..) => return,
         };
@@ -151,7 +151,7 @@ pub(super) async fn repair(store: Weak<Store>, id: LogId) {
             }
         }
         drop((held, store));
-        tokio::time::sleep(PAUSES.1.min(PAUSES.0 * 2_u32.pow(attempt.min(8)))).await;
+        tokio::time::sleep(Backoff::new(PAUSES).after(attempt).pause()).await;
         attempt += 1;
     }
 }
@@ -160,7 +160,7 @@ impl Store {
     /// Restores flipped bits of a log that does not open. Returns whether that was all.
     pub(super) async fn fix_alone(&self, manifest: &Manifest, place: &Path) -> bool {
         let (id, place) = (id_bytes(&manifest.id), place.to_owned());
-        let fix = move || id.map_or(Ok(Some(Need::Look)), |id| fix_files(&place, id, None));
+        let fix = move || id.map_or(Ok(Some(Need::Inspection)), |id| fix_files(&place, id, None));
         let is_whole = matches!(apart(fix).await, Ok(None));
         if is_whole {
             tracing::warn!(target: "net::logs", log = %manifest.name, "fixed flipped bits of a log");
@@ -185,18 +185,23 @@ impl Store {
     }
 
     /// Closes a replica that has met a damaged record, once another one has shown that it has the entry.
-    async fn close_damaged(&self, held: &Arc<Held>, keeper: &Keeper, attempt: u32) -> Option<Need> {
-        let (index, fault) = keeper.damage()?;
+    async fn close_damaged(
+        &self,
+        held: &Arc<Held>,
+        handle: &ReplicaHandle,
+        attempt: u32,
+    ) -> Option<Need> {
+        let (index, fault) = handle.damage()?;
         let missing = |found: &[LogEntry]| found.is_empty().then_some(index..index + 1);
-        let found = self.gather(&keeper.manifest(), attempt, missing).await;
+        let found = self.gather(&handle.manifest(), attempt, missing).await;
         if !found.entries.is_empty() {
             let _turn = self.changing.lock().await;
             if self.is_current(held) {
-                keeper.stop().await;
+                handle.stop().await;
                 self.list_damaged(held, fault);
             }
         }
-        Some(Need::Look)
+        Some(Need::Inspection)
     }
 
     /// Does what a damaged log needs, as far as possible now. Returns what it needs then; `None` if it was
@@ -210,7 +215,7 @@ impl Store {
     ) -> Option<Need> {
         self.shared.peers.keep(manifest.members());
         let (found, next) = match need {
-            Need::Look => return self.fix_and_start(held, None).await,
+            Need::Inspection => return self.fix_and_start(held, None).await,
             Need::Entries(hole) => {
                 let mut found = self.gather(manifest, attempt, |found| hole.missing(found)).await;
                 let next = match hole.missing(&found.entries) {
@@ -234,7 +239,7 @@ impl Store {
             return next;
         }
         let fault = held.fault().unwrap_or_default();
-        if let Err(error) = self.get_again(manifest, Aside::Damaged, &fault).await {
+        if let Err(error) = self.get_again(manifest, QuarantineReason::Damaged, &fault).await {
             tracing::error!(target: "net::logs", log = %manifest.name, %error, "cannot get a log again");
         }
         None
@@ -298,7 +303,7 @@ impl Store {
 
     /// Reads entries for another replica, from the files alone: the log may be damaged here too. They may be
     /// uncommitted; the hashes in the files of the other replica say whether they are the right ones.
-    pub(crate) async fn entries(&self, wanted: Entries) -> Answer<FoundEntries> {
+    pub(crate) async fn entries(&self, wanted: Entries) -> LogsResult<FoundEntries> {
         let Entries { log_id, from, until } = wanted;
         let missing = || LogsError::NotFound { name: log_id.clone() };
         let id = id_bytes(&log_id).ok_or_else(missing)?;
@@ -307,7 +312,7 @@ impl Store {
         let _turn = READERS.acquire().await.map_err(|_| LogsError::Stopping)?;
         let own = self.own;
         apart(move || {
-            let leader = held.look(own).0.leader;
+            let leader = held.inspect(own).0.leader;
             // The log may be removed meanwhile.
             let disk = FsDisk::existing(folder).map_err(LogError::Io)?;
             let entries = match from < until {

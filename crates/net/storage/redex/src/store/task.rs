@@ -7,11 +7,13 @@
 //! again; the view changes after what it shows is true.
 
 use std::collections::VecDeque;
+use std::iter::once;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use net_log::{EntryId, Known};
+use net_disk::Growth;
+use net_log::{EntryId, Known, LogEntry};
 use net_node::NodeId;
 use net_node::{earliest_wall_clock, wall_clock};
 use net_replica::limits::MAX_REPLICATED_ENTRIES;
@@ -22,9 +24,9 @@ use rand_core::{OsRng, RngCore};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant as Clock;
 
-use super::disk::{Disk, News};
-use super::files::{self, Aside};
-use super::keeper::{Shared, View, stranded};
+use super::disk::{Disk, ReplicaInput};
+use super::files::{self, QuarantineReason};
+use super::handle::{Shared, View, stranded};
 use super::repair::Broken;
 use crate::batch::Head;
 use crate::limits::MAX_REPLICATED_BYTES;
@@ -77,6 +79,7 @@ pub(super) fn view_of(
         term: replica.term(),
         manifest: manifest.clone(),
         fault: disk.failure.clone(),
+        share_fault: None,
         contact: replica.contact(now),
     }
 }
@@ -99,8 +102,8 @@ pub(super) struct Task {
     pub(super) disk: Disk,
     pub(super) shared: Shared,
     pub(super) inbox: mpsc::Receiver<Input>,
-    pub(super) news: mpsc::UnboundedSender<News>,
-    pub(super) heard: mpsc::UnboundedReceiver<News>,
+    pub(super) news: mpsc::UnboundedSender<ReplicaInput>,
+    pub(super) heard: mpsc::UnboundedReceiver<ReplicaInput>,
     pub(super) view: watch::Sender<View>,
     pub(super) waiting: VecDeque<Waiting>,
     pub(super) asking: VecDeque<Asking>,
@@ -115,6 +118,8 @@ pub(super) struct Task {
     pub(super) known_next: u64,
     /// Whether a damaged record was reported.
     pub(super) is_damaged: bool,
+    /// When the last entries of the leader were refused for a full share, and why.
+    pub(super) share_fault: Option<(Clock, String)>,
     /// Whether the log was recovered on another node, without this replica.
     pub(super) was_recovered: bool,
     pub(super) is_over: bool,
@@ -158,20 +163,26 @@ impl Task {
         }
     }
 
-    fn hear(&mut self, news: News) {
+    fn hear(&mut self, news: ReplicaInput) {
         let now = self.now();
-        if matches!(news, News::Stored(_) | News::Vote(_) | News::Members(_)) {
+        if matches!(
+            news,
+            ReplicaInput::Stored(_) | ReplicaInput::Vote(_) | ReplicaInput::Members(_)
+        ) {
             self.shared.peers.starts.note_write();
         }
         match news {
-            News::Stored(id) => self.replica.stored(id, &self.disk),
-            News::Vote(vote) => self.replica.vote_stored(now, vote, &mut self.disk),
-            News::Failed(error) => self.fail(error),
-            News::Read(to, from, entries) => {
+            ReplicaInput::Stored(id) => {
+                self.disk.share.note_written(id.index);
+                self.replica.stored(id, &self.disk);
+            }
+            ReplicaInput::Vote(vote) => self.replica.vote_stored(now, vote, &mut self.disk),
+            ReplicaInput::Failed(error) => self.fail(error),
+            ReplicaInput::Read(to, from, entries) => {
                 self.replica.send_entries(to, from, entries, &self.disk);
             }
-            News::Expired(position) => self.replica.drop_before(position, &mut self.disk),
-            News::Members(members) => {
+            ReplicaInput::Expired(position) => self.replica.drop_before(position, &mut self.disk),
+            ReplicaInput::Members(members) => {
                 self.was_recovered |= members.epoch.generation
                     > self.replica.members().epoch.generation
                     && members.voters != [self.shared.peers.own()];
@@ -189,7 +200,7 @@ impl Task {
             Input::Message(..) if self.disk.failure.is_some() => {}
             Input::Message(from, mut message) => {
                 if let Message::Append { entries, checksum, .. } = &mut message
-                    && self.shared.is_full.load(Ordering::Relaxed)
+                    && !self.has_room_for(entries)
                 {
                     // The member stays behind until there is room again.
                     entries.clear();
@@ -239,6 +250,17 @@ impl Task {
                 self.is_over = true;
             }
         }
+    }
+
+    /// Whether this replica may store entries of its leader.
+    fn has_room_for(&mut self, entries: &[LogEntry]) -> bool {
+        if !entries.is_empty() {
+            let bytes = entries.iter().map(|entry| entry.payload.len());
+            let checked = self.disk.share.check(&self.disk.log, bytes, Growth::Copy);
+            let fault = |why| (Clock::now(), format!("this replica stays behind: {why}"));
+            self.share_fault = checked.err().map(fault);
+        }
+        self.share_fault.is_none() && !self.shared.is_full.load(Ordering::Relaxed)
     }
 
     /// The log cannot be read or written any more. Another replica leads from then on.
@@ -327,7 +349,12 @@ impl Task {
             return Err(Box::new((reply, LogsError::Moved { asked, next: end })));
         }
         let head = self.disk.next_head(*id, events.len() as u64);
-        if let Some(entry) = self.replica.propose(head.encode(events), &mut self.disk) {
+        let payload = head.encode(events);
+        if let Err(error) = self.disk.share.check(&self.disk.log, once(payload.len()), Growth::New)
+        {
+            return Err(Box::new((reply, error)));
+        }
+        if let Some(entry) = self.replica.propose(payload, &mut self.disk) {
             self.waiting.push_back(Waiting { entry, head, reply });
         }
         Ok(())
@@ -373,6 +400,11 @@ impl Task {
             let now = self.now();
             self.replica.resign(now);
         }
+        // Votes may have begun a segment, and entries that were cut off are never reported as written.
+        self.disk.share.count_growth(&self.disk.log);
+        self.disk.share.note_written(u64::MAX);
+        // A leader sends refused entries again, unless it has dropped them meanwhile.
+        self.share_fault.take_if(|(at, _)| now.duration_since(*at) > SWEEP);
         self.note_known();
         let Settings { keep_events, keep_bytes, keep_ms, .. } = *settings;
         if self.replica.role() == Role::Leader && (keep_events, keep_bytes, keep_ms) != (0, 0, 0) {
@@ -381,7 +413,7 @@ impl Task {
             let committed = self.replica.committed();
             tokio::task::spawn_blocking(move || {
                 if let Ok(position) = expired(&log, committed, &settings, earliest_wall_clock()) {
-                    let _ = news.send(News::Expired(position));
+                    let _ = news.send(ReplicaInput::Expired(position));
                 }
             });
         }
@@ -435,6 +467,7 @@ impl Task {
             }
         }
         let mut view = view_of(self.now(), &self.replica, &self.disk, &self.manifest);
+        view.share_fault = self.share_fault.as_ref().map(|(_, fault)| fault.clone());
         let mut has_other_role = false;
         self.view.send_if_modified(|old| {
             if old.leader == view.leader {
@@ -466,7 +499,11 @@ impl Task {
                 return None;
             }
             self.fail("the other replicas have lost events that this one has".to_owned());
-            let why = if self.was_recovered { Aside::Recovered } else { Aside::Diverged };
+            let why = if self.was_recovered {
+                QuarantineReason::Recovered
+            } else {
+                QuarantineReason::Diverged
+            };
             return Some(Broken::Differs(self.id, why));
         }
         if !self.is_damaged && self.manifest.members.len() > 1 && self.disk.log.damage().is_some() {
@@ -491,8 +528,8 @@ impl Task {
         let (log, news) = (self.disk.log.clone(), self.news.clone());
         tokio::task::spawn_blocking(move || {
             let news_of_read = match log.read(range, MAX_REPLICATED_BYTES) {
-                Ok(entries) => News::Read(to, from, entries),
-                Err(error) => News::Failed(format!("cannot read events: {error}")),
+                Ok(entries) => ReplicaInput::Read(to, from, entries),
+                Err(error) => ReplicaInput::Failed(format!("cannot read events: {error}")),
             };
             let _ = news.send(news_of_read);
         });

@@ -62,7 +62,7 @@ async fn a_replica_without_its_events_does_not_decide_for_the_others() {
     mesh.start_member(other).await;
     mesh.start_member(away).await;
     // Only the member that is away has all events.
-    let logs = mesh.member(away).storage.logs().clone().patience(Duration::from_secs(4));
+    let logs = mesh.member(away).storage.logs().clone().with_timeout(Duration::from_secs(4));
     assert!(logs.open("x").await.unwrap().append("new").await.is_err());
     mesh.start_member(leader).await;
     assert_eq!(mesh.log(other, "x").await.append("new").await, Ok(10));
@@ -114,7 +114,7 @@ async fn a_log_that_was_created_again_is_not_taken_for_the_old_one() {
 }
 
 #[derive(Serialize)]
-struct Hold {
+struct HostReplica {
     manifest: Manifest,
     is_late: bool,
 }
@@ -131,7 +131,7 @@ async fn a_log_whose_name_is_a_folder_of_others_is_refused() {
         let manifest =
             Manifest { format, id, name, members, created_ms, settings, ..Manifest::default() };
         let manifest = Manifest { list: list.clone(), ..manifest };
-        client.call("hold-log", &Hold { manifest, is_late: false }).await.unwrap()
+        client.call("hold-log", &HostReplica { manifest, is_late: false }).await.unwrap()
     };
     for name in ["", "..", "/", "a//b", "A"] {
         assert!(hold(name, vec![own.0]).await.is_err(), "{name:?}");
@@ -148,7 +148,7 @@ async fn many_appends_at_once_are_stored_once() {
     let mesh = Mesh::start(3).await;
     create(&mesh, 3).await;
     // A slow machine needs longer for all of them than a caller waits by default.
-    let log = mesh.logs(0).clone().patience(Duration::from_secs(120)).open("x").await.unwrap();
+    let log = mesh.logs(0).clone().with_timeout(Duration::from_secs(120)).open("x").await.unwrap();
     let append = |number: usize| {
         let log = log.clone();
         tokio::spawn(async move { log.append(number.to_string()).await })

@@ -9,6 +9,7 @@ mod mesh;
 mod names;
 mod recovery;
 mod retention;
+mod shares;
 mod sharing;
 mod starts;
 mod storm;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_redex::{Brief, Listed, LogsError, NameChange, Position, Settings, StorageOptions};
+use net_redex::{Listed, LogSummary, LogsError, NameChange, Position, Settings, StorageOptions};
 
 use crate::mesh::{Mesh, read, texts, until};
 
@@ -40,7 +40,7 @@ async fn no_log_is_created_twice_while_those_that_know_are_away() {
     mesh.start_member(1).await;
     assert!(mesh.member(1).storage.logs().open("x").await.is_ok());
     mesh.stop(0).await;
-    let logs = mesh.member(1).storage.logs().clone().patience(Duration::from_secs(2));
+    let logs = mesh.member(1).storage.logs().clone().with_timeout(Duration::from_secs(2));
     let refused = logs.create("y", Settings::default()).await.err().unwrap().to_string();
     assert!(refused.contains("cannot create \"y\""), "{refused}");
     assert!(
@@ -100,7 +100,7 @@ async fn a_replaced_machine_that_returns_stops_no_log_and_gives_up_its_copy() {
     for at in 0..3 {
         mesh.stop(at).await;
         for name in ["x", "sys/names"] {
-            let is_replaced = |log: Brief| !log.manifest.members.contains(&mesh.id(at));
+            let is_replaced = |log: LogSummary| !log.manifest.members.contains(&mesh.id(at));
             until(name, async || {
                 mesh.logs(5).status(name).await.is_ok_and(|it| is_replaced(it.log))
             })

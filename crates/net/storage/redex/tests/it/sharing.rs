@@ -74,7 +74,7 @@ async fn a_log_continues_while_a_majority_is_there() {
     mesh.stop(leader).await;
     assert_eq!(mesh.log(one, "x").await.append("1").await, Ok(1));
     mesh.stop(other).await;
-    let hasty = mesh.member(one).storage.logs().clone().patience(Duration::from_secs(3));
+    let hasty = mesh.member(one).storage.logs().clone().with_timeout(Duration::from_secs(3));
     let alone = hasty.open("x").await.unwrap().append("2").await;
     assert!(alone.is_err(), "{alone:?}");
     mesh.start_member(leader).await;

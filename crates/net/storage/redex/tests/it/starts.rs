@@ -50,7 +50,7 @@ async fn pay_and_restore(mut mesh: Mesh) {
     // The mark stays across a restart.
     mesh.stop(1).await;
     mesh.start_member(1).await;
-    let logs = mesh.logs(2).clone().patience(Duration::from_secs(4));
+    let logs = mesh.logs(2).clone().with_timeout(Duration::from_secs(4));
     assert!(logs.open("x").await.unwrap().append("other").await.is_err());
     mesh.start_member(0).await;
     mesh.wait_for_replicas(0, "x", 3).await;

@@ -19,7 +19,7 @@ type Written = BTreeMap<String, Vec<String>>;
 
 /// Appends an event to a log of a name, which is created if there is none.
 async fn write(mesh: &Mesh, at: usize, name: &str, event: String, written: &mut Written) {
-    let logs = mesh.member(at).storage.logs().clone().patience(PATIENCE);
+    let logs = mesh.member(at).storage.logs().clone().with_timeout(PATIENCE);
     let appended = async {
         let log: Log = logs.open_or_create(name, Settings::default()).await.ok()?;
         log.append(event.clone()).await.ok()?;

@@ -10,7 +10,7 @@ use aspen_ci::{JobState, Run, RunStatus, RunSummary};
 use aspen_client::Client;
 use aspen_worker::persist;
 use futures_util::future::try_join_all;
-use net_commands::output_closed;
+use net_commands::{output_closed, say};
 use net_types::visible;
 use serde_json::json;
 
@@ -18,7 +18,6 @@ use super::show;
 use crate::commands::forge::failed;
 use crate::commands::guarded::{Signals, ended_with};
 use crate::outcome::{Exit, Failure, Outcome};
-use crate::print::say;
 use crate::values::json_value;
 
 /// Time for which a run must stand still before the user is told why.
@@ -45,7 +44,7 @@ enum Halt {
 impl Logs<'_> {
     fn note(&self, text: &str) {
         if !self.is_quiet {
-            say(&format!("{}\n", visible(text)));
+            say(text);
         }
     }
 
@@ -150,11 +149,11 @@ impl Logs<'_> {
         loop {
             let log = self.ask(read.clone()).await?;
             if log.is_expired {
-                say(&format!("[the log of {job} has expired]\n"));
+                say(&format!("[the log of {job} has expired]"));
             } else if log.from > read.from {
                 say(&format!(
                     "[{} older bytes of the log of {job} are not kept: a log keeps 4 MiB, or less while the \
-                     room for jobs is almost full (aspen-node --job-storage-mib)]\n",
+                     room for jobs is almost full (aspen-node --job-storage-mib)]",
                     log.from - read.from
                 ));
             }

@@ -1,5 +1,5 @@
-//! What is done only with `--force`: to leave a cluster that cannot lose a member or cannot write,
-//! and to expunge a member that lives.
+//! Changes that need `--force`: leaving a cluster unable to lose a member or to write, and expunging a live
+//! member.
 //!
 //! It guards against slips of the hand, on what this client sees; the cluster itself checks what
 //! must hold in any case.
@@ -11,7 +11,7 @@ use aspen_api::MemberId;
 use aspen_api::cluster::{ClusterMember, Ping};
 use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, Want};
+use aspen_logs::{ClusterLogs, Intent};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -88,7 +88,7 @@ async fn blobs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
 /// Refuses to remove members that have most replicas of a log: its events would be lost with them.
 async fn logs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
     let listed = async {
-        let logs = ClusterLogs::open(client, vec![Want::Operate {}]).await.ok()?;
+        let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await.ok()?;
         logs.list_known().await.ok()
     };
     // Logs that do not answer do not prevent a repair.

@@ -52,7 +52,7 @@ pub(super) fn caveat(told: &MembersResult) -> Option<String> {
     })
 }
 
-/// What is wrong with the members, as the one sees it that told of them.
+/// The members' problems, as the reporting node sees them.
 pub(super) async fn unwell(client: &Client, told: &MembersResult) -> Option<String> {
     let by = told.state.nodes.iter().find(|node| node.node_id == told.told_by)?;
     let asked = client.send_to(&by.addr, GetHealth {});

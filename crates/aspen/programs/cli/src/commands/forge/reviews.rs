@@ -1,10 +1,10 @@
-//! What issues and patches share: their requests, and how they look as text and as JSON.
+//! Code that issues and patches share: their requests, and how they look as text and as JSON.
 //!
 //! Invariant: texts of people are indented, so a comment cannot imitate an approval.
 
 use aspen_client::Client;
 use aspen_forge::limits::MAX_FORGE_PAGE;
-use aspen_forge::requests::{ChangeReview, GetReview, ListReviews, Place, Step};
+use aspen_forge::requests::{ChangeReview, FileLine, GetReview, ListReviews, Step};
 use aspen_forge::{
     Action, Branch, Entry, Holder, Patch, RepoName, Review, ReviewKind, State, Summary,
 };
@@ -71,7 +71,7 @@ pub(crate) struct CommentArguments {
 }
 
 impl CommentArguments {
-    pub(crate) fn step(self, place: Option<Place>) -> Result<Step, Failure> {
+    pub(crate) fn step(self, place: Option<FileLine>) -> Result<Step, Failure> {
         let text = self.text.map(text_of).transpose()?;
         Ok(match self.edit.or(self.remove) {
             Some(comment) => Step::EditComment { comment, text },

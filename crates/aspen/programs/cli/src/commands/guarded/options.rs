@@ -14,7 +14,7 @@ use crate::outcome::Failure;
 
 /// Who holds something, for how long, and what runs meanwhile.
 #[derive(Debug, Args)]
-pub(crate) struct HoldOptions {
+pub(crate) struct LeaseOptions {
     /// Unique name of the holder [default: the host, the process and a random number]
     #[arg(long, value_name = "NAME")]
     pub(crate) holder: Option<String>,
@@ -41,8 +41,8 @@ pub(crate) struct WaitOptions {
     pub(crate) wait: Option<Duration>,
 }
 
-impl HoldOptions {
-    /// The holder's name: the given one, or one that no other process has.
+impl LeaseOptions {
+    /// The holder's name: the given name, or a unique name.
     pub(crate) fn holder(&self) -> Result<String, Failure> {
         self.holder.clone().map_or_else(own_name, Ok)
     }

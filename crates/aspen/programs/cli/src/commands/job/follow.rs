@@ -13,7 +13,7 @@ use aspen_jobs::requests::{
 use aspen_jobs::{Job, JobId, JobStatus, JobType};
 use aspen_runner::exit_code_in;
 use aspen_worker::{Link, persist};
-use net_commands::output_closed;
+use net_commands::{output_closed, say};
 use net_types::visible;
 use serde_json::json;
 use tokio::signal::unix::SignalKind;
@@ -21,7 +21,6 @@ use tokio::signal::unix::SignalKind;
 use super::show;
 use crate::commands::guarded::{Signals, ended_with};
 use crate::outcome::{Exit, Failure, Outcome, Text};
-use crate::print::say;
 use crate::values::{json_value, millis};
 
 /// Time after which the user is told that no worker takes the job.
@@ -60,7 +59,7 @@ pub(super) async fn lacks_worker(client: &Client, job_type: &JobType) -> Option<
 impl Follow<'_> {
     fn note(&self, text: &str) {
         if !self.is_quiet {
-            say(&format!("{}\n", visible(text)));
+            say(text);
         }
     }
 
@@ -125,7 +124,7 @@ impl Follow<'_> {
     /// Says why the job has not completed. That is an error, which --quiet does not hide.
     fn explained(&self, mut outcome: Outcome) -> Outcome {
         if let Some(note) = outcome.note.take_if(|_| self.is_quiet) {
-            say(&format!("{}\n", visible(&note)));
+            say(&note);
         }
         outcome
     }
@@ -143,7 +142,7 @@ impl Follow<'_> {
         loop {
             let log = self.ask(ReadJobLog { id: self.id.clone(), from, wait_ms }, is_first).await?;
             if let Some(gap) = log.gap(from) {
-                say(&gap);
+                say(gap.trim_end());
             }
             (from, is_first) = (log.from + log.bytes.len() as u64, false);
             let is_last =

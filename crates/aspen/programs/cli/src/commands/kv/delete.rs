@@ -26,7 +26,7 @@ pub(crate) struct DeleteOptions {
     dry_run: bool,
 }
 
-/// The first page that shows a key. One that passes many keys which have ended may be empty and not the last.
+/// The first page that shows a key. A page that skips many expired keys may be empty and not the last.
 async fn next_page(client: &Client, request: &ScanKeys) -> Result<ScanResult, Failure> {
     let mut page = client.send(request.clone()).await?;
     while page.entries.is_empty() && page.is_truncated() {

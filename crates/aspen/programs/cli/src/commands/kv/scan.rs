@@ -123,8 +123,7 @@ impl Rows {
     }
 }
 
-/// What is left to say once the rows are written. A reader that has seen enough, such as `head`, is no
-/// failure.
+/// The outcome after the rows are written. A reader that has seen enough, such as `head`, is no failure.
 pub(in crate::commands) fn written(result: io::Result<Option<String>>) -> Result<Outcome, Failure> {
     let note = match result {
         Ok(note) => note,

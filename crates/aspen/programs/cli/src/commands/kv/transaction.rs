@@ -86,7 +86,7 @@ pub(super) fn parse(text: &str) -> Result<Transact, String> {
     })
 }
 
-/// Converts each element of a list and names the one that cannot be.
+/// Converts each element of a list and names the element that fails.
 fn each<T, U>(
     list: &str,
     elements: Vec<T>,

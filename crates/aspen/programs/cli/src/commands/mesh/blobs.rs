@@ -2,33 +2,18 @@
 
 use std::time::Duration;
 
-use aspen_blobs::{BlobsError, ClusterBlobs, ReleaseBlobs, Rights};
+use aspen_blobs::{ClusterBlobs, ReleaseBlobs, Rights};
 use aspen_client::Client;
-use net_blobs::{BlobError, Blobs};
+use net_blobs::Blobs;
 use net_commands::blobs::{BlobCommand, TransferCommand, run as run_blob, transfer};
 
-use super::Shared;
+use super::{Shared, lost_access};
 use crate::outcome::{Exit, Failure};
 
 /// Members that are tried for one command.
 const ATTEMPTS: u32 = 3;
 /// Time for a member to read all keys.
 const READ_ALL: Duration = Duration::from_secs(600);
-
-impl From<BlobError> for Failure {
-    fn from(error: BlobError) -> Self {
-        net_commands::Failure::from(error).into()
-    }
-}
-
-impl From<BlobsError> for Failure {
-    fn from(error: BlobsError) -> Self {
-        match error {
-            BlobsError::Request(error) => error.into(),
-            BlobsError::Blob(error) => error.into(),
-        }
-    }
-}
 
 /// What the token must allow.
 fn rights(command: &BlobCommand) -> Rights {
@@ -81,7 +66,13 @@ async fn attempt_once(client: &Client, shared: &Shared<BlobCommand>) -> Result<(
             ));
         }
     }
-    Ok(run_blob(&mesh, &shared.command, &printer).await?)
+    match (run_blob(&mesh, &shared.command, &printer).await, &shared.command) {
+        (Err(failure), BlobCommand::Put(_)) if failure.exit == Exit::Denied => {
+            ClusterBlobs::open(client, Rights::Write).await?;
+            Err(lost_access("store the blob", "Run the command again"))
+        }
+        (done, _) => done,
+    }
 }
 
 pub(super) async fn run_transfer(
@@ -95,5 +86,5 @@ pub(super) async fn run_transfer(
     let blobs = ClusterBlobs::open(client, rights).await?;
     let (mut mesh, printer) = shared.reach(client, blobs.member()).await?;
     mesh.blobs = Blobs::clone(&blobs);
-    Ok(transfer(&mesh, &shared.command, &printer).await?)
+    transfer(&mesh, &shared.command, &printer).await
 }

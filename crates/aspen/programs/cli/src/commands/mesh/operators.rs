@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_api::cluster::GetMembers;
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, OpenLogs, Want};
+use aspen_logs::{ClusterLogs, Intent, OpenLogs};
 use clap::Subcommand;
 use net_commands::admin::{AdminCommand, run as run_admin};
 use net_commands::audit::run as run_audit;
@@ -42,7 +42,7 @@ impl<C: Subcommand> Signed<C> {
 
 /// Access for an administrator.
 async fn open(client: &Client) -> Result<ClusterLogs, Failure> {
-    Ok(ClusterLogs::open(client, vec![Want::Operate {}]).await?)
+    Ok(ClusterLogs::open(client, vec![Intent::Operate {}]).await?)
 }
 
 pub(super) async fn admin(client: &Client, command: OfNode) -> Result<(), Failure> {
@@ -53,8 +53,9 @@ pub(super) async fn admin(client: &Client, command: OfNode) -> Result<(), Failur
         let member = members.into_iter().find(|member| member.node_id == node);
         let missing = || Failure::not_found(format!("the cluster has no node {}", node.0));
         let addr = member.ok_or_else(missing)?.addr;
-        // Its daemons are moved by the node itself, which must let the client in. One that is off has none.
-        let let_in = client.send_to(&addr, OpenLogs { wants: vec![Want::Operate {}] });
+        // Its daemons are moved by the node itself, which must let the client in. A member that is offline has
+        // none.
+        let let_in = client.send_to(&addr, OpenLogs { wants: vec![Intent::Operate {}] });
         let _ = tokio::time::timeout(ANSWER_TIME, let_in).await;
     } else if !is_list {
         return Err(Failure::usage("name the node with --node ID. See: aspen-cli cluster status"));

@@ -1,10 +1,12 @@
 //! What a command needs a right for. A token may allow some names only.
 
-use aspen_api::Prefix;
-use aspen_logs::Want;
+use aspen_api::{Prefix, Scope};
+use aspen_auth::{Capability, Token};
+use aspen_logs::Intent;
 use net_commands::daemons::{DaemonCommand, RunDaemon};
 use net_commands::logs::{AppendLog, CreateLog, LogCommand, RecoverLog, TailLog};
 
+use crate::commands::TokenSource;
 use crate::outcome::Failure;
 
 fn prefix(name: &str) -> Result<Prefix, Failure> {
@@ -21,7 +23,7 @@ fn is_for_operators(log: &str) -> bool {
     is_id || log.starts_with("sys/")
 }
 
-pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Want>, Failure> {
+pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
     match command {
         LogCommand::Append(AppendLog { log, .. })
         | LogCommand::Tail(TailLog { log, .. })
@@ -29,42 +31,54 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Want>, Failure> {
         | LogCommand::Trim { log, .. }
             if is_for_operators(log) =>
         {
-            Ok(vec![Want::Operate {}])
+            Ok(vec![Intent::Operate {}])
         }
         LogCommand::Recover(RecoverLog { log: Some(log), .. }) | LogCommand::Rm { log, .. }
             if is_for_operators(log) || log.starts_with("daemon/") =>
         {
-            Ok(vec![Want::Operate {}])
+            Ok(vec![Intent::Operate {}])
         }
         LogCommand::Recover(RecoverLog { log: None, .. }) => Ok(vec![
-            Want::Operate {},
-            Want::Read { prefix: prefix("")? },
-            Want::Remove { prefix: prefix("")? },
+            Intent::Operate {},
+            Intent::Read { prefix: prefix("")? },
+            Intent::Remove { prefix: prefix("")? },
         ]),
         LogCommand::Create(CreateLog { log, .. }) | LogCommand::Append(AppendLog { log, .. }) => {
-            Ok(vec![Want::Write { prefix: prefix(log)? }])
+            Ok(vec![Intent::Write { prefix: prefix(log)? }])
         }
         LogCommand::Tail(TailLog { log, .. })
         | LogCommand::Ls { prefix: log }
-        | LogCommand::Status { log } => Ok(vec![Want::Read { prefix: prefix(log)? }]),
+        | LogCommand::Status { log } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
         LogCommand::Trim { log, .. }
         | LogCommand::Recover(RecoverLog { log: Some(log), .. })
         | LogCommand::Rm { log, .. } => {
             let prefix = prefix(log)?;
-            Ok(vec![Want::Read { prefix: prefix.clone() }, Want::Remove { prefix }])
+            Ok(vec![Intent::Read { prefix: prefix.clone() }, Intent::Remove { prefix }])
         }
     }
 }
 
 /// What the program of a daemon needs.
-pub(super) fn of_program(inputs: &[String], output: Option<&str>) -> Result<Vec<Want>, Failure> {
-    let inputs = inputs.iter().map(|log| Ok(Want::Read { prefix: prefix(log)? }));
-    let output = output.map(|log| Ok(Want::Write { prefix: prefix(log)? }));
+pub(super) fn of_program(inputs: &[String], output: Option<&str>) -> Result<Vec<Intent>, Failure> {
+    let inputs = inputs.iter().map(|log| Ok(Intent::Read { prefix: prefix(log)? }));
+    let output = output.map(|log| Ok(Intent::Write { prefix: prefix(log)? }));
     inputs.chain(output).collect()
 }
 
-pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Want>, Failure> {
-    let daemon = |name: &str| Ok::<_, Failure>(Want::Daemons { prefix: prefix(name)? });
+/// All daemons that the caller's token names; `None` if it names none.
+pub(super) fn own_daemons(token: &TokenSource) -> Option<Vec<Intent>> {
+    let token: Token = token.given()?.expose().parse().ok()?;
+    let wants = token.claims().capabilities.iter().filter_map(|own| match own {
+        Capability::Named { right } if right.is_in(Scope::Daemons) => {
+            Some(Intent::Daemons { prefix: right.prefix.parse().ok()? })
+        }
+        _ => None,
+    });
+    Some(wants.collect::<Vec<_>>()).filter(|wants| !wants.is_empty())
+}
+
+pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure> {
+    let daemon = |name: &str| Ok::<_, Failure>(Intent::Daemons { prefix: prefix(name)? });
     match command {
         DaemonCommand::Run(options) => {
             let RunDaemon { input, output, .. } = options;
@@ -102,13 +116,13 @@ mod tests {
         let command = Daemons::parse_from(line.split(' ')).command;
         let prefix = |name: &str| prefix(name).unwrap();
         let expected = [
-            Want::Daemons { prefix: prefix("counter") },
-            Want::Read { prefix: prefix("clicks") },
-            Want::Read { prefix: prefix("taps") },
-            Want::Write { prefix: prefix("totals") },
+            Intent::Daemons { prefix: prefix("counter") },
+            Intent::Read { prefix: prefix("clicks") },
+            Intent::Read { prefix: prefix("taps") },
+            Intent::Write { prefix: prefix("totals") },
         ];
         assert_eq!(of_daemon(&command).unwrap(), expected);
         let log = LogCommand::Ls { prefix: String::new() };
-        assert_eq!(of_log(&log).unwrap(), [Want::Read { prefix: Prefix::ALL }]);
+        assert_eq!(of_log(&log).unwrap(), [Intent::Read { prefix: Prefix::ALL }]);
     }
 }

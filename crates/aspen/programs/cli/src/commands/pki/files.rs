@@ -73,7 +73,7 @@ pub(super) fn prepare(folder: &Path) -> Result<(), Failure> {
 fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    // One that an interrupted command left may be readable by others.
+    // A file that an interrupted command left may be readable by others.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

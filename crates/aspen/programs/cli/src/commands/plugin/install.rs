@@ -52,7 +52,7 @@ pub(crate) struct Install {
     wait: Wait,
 }
 
-/// Fields in place of those of the manifest.
+/// Fields that override the manifest.
 #[derive(Clone, Debug, Default, Args)]
 struct Fields {
     /// Install it under this name.

@@ -11,7 +11,7 @@ use clap::Args;
 use net_types::{UnixMillis, visible};
 use serde_json::{Value, json};
 
-use super::nodes::{Answers, ask_all};
+use super::nodes::{MemberResults, ask_all};
 use crate::commands::kv::written;
 use crate::outcome::{Failure, Outcome, Text};
 use crate::values::shown_value;
@@ -67,7 +67,7 @@ impl Known {
         Ok(self.merge(answers)?)
     }
 
-    fn merge(&mut self, answers: Answers<PluginLog>) -> Result<Lines, ApiError> {
+    fn merge(&mut self, answers: MemberResults<PluginLog>) -> Result<Lines, ApiError> {
         let (mut lines, mut fault) = (Lines::new(), None);
         let mut has_answer = false;
         for (node, answer) in answers {

@@ -22,13 +22,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The answers of all members, by their number.
-pub(super) type Answers<T> = BTreeMap<MemberId, Result<T, ApiError>>;
+pub(super) type MemberResults<T> = BTreeMap<MemberId, Result<T, ApiError>>;
 
 /// Asks all members at the same time.
 pub(super) async fn ask_all<R: Request>(
     client: &Client,
     request: impl Fn(MemberId) -> R,
-) -> Result<Answers<R::Reply>, Failure> {
+) -> Result<MemberResults<R::Reply>, Failure> {
     let mut asked = JoinSet::new();
     for member in client.send(GetMembers { asker: None }).await?.state.nodes {
         let (client, request) = (client.clone(), request(member.node_id));

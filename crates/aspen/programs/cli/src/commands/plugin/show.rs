@@ -1,4 +1,4 @@
-//! What is shown of plugins.
+//! The output of commands that show plugins.
 
 use aspen_client::Client;
 use aspen_plugin_api::requests::{

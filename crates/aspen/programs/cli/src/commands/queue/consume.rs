@@ -8,6 +8,7 @@ use aspen_client::Client;
 use aspen_coordination::limits::MAX_QUEUE_BATCH;
 use aspen_coordination::queue::{Delivered, QueueDequeue};
 use clap::Args;
+use net_commands::Printer;
 use net_commands::input::parse_duration;
 use serde_json::json;
 use tokio::time::sleep;
@@ -16,7 +17,6 @@ use super::worker::{Done, Worker};
 use super::{millis, show};
 use crate::commands::guarded::{Signals, WaitOptions, ended_with, own_name, parse_ttl};
 use crate::outcome::{Exit, Failure, Outcome, Text};
-use crate::print::Printer;
 use crate::values::shown_value;
 
 /// Time for which a running command has an item without an extension.
@@ -152,7 +152,7 @@ impl Dequeue {
                 }
                 Ok(_) => {}
                 Err(failure) if self.forever && is_passing(&failure) => {
-                    Printer::new(false, false).failure(&failure);
+                    Printer::new(false).failure(&failure);
                     sleep(PAUSE).await;
                 }
                 Err(failure) => return Err(failure),

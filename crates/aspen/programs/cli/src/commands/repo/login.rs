@@ -22,7 +22,6 @@ use crate::commands::forge::saved::TokenFile;
 use crate::commands::forge::{addresses, failed, git, try_git};
 use crate::commands::held::shown_time;
 use crate::outcome::{Failure, Outcome};
-use crate::print::say;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// Bytes of a line with a token; tokens are far shorter.
@@ -79,7 +78,8 @@ impl LoginArguments {
         }
         let (stdin, mut line) = (std::io::stdin(), String::new());
         if stdin.is_terminal() {
-            say("Paste your token: ");
+            // The token can be pasted without a prompt too.
+            let _ = std::io::Write::write_all(&mut std::io::stderr(), b"Paste your token: ");
         }
         let read = stdin.lock().take(LONGEST_LINE).read_line(&mut line);
         read.map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?;

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::input;
 use crate::outcome::{Failure, Outcome, Text};
 
-/// Reads fields. One that stands several times has its last value.
+/// Reads fields. A repeated field has its last value.
 pub(super) fn parse(arguments: &[String]) -> Result<Map<String, Value>, Failure> {
     let mut fields = Map::new();
     for argument in arguments {
@@ -24,7 +24,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Map<String, Value>, Failure>
             );
             continue;
         }
-        // What was typed may be a secret without its name.
+        // The argument may be a secret without its name.
         let pair = argument.split_once('=').filter(|(name, _)| !name.is_empty());
         let (name, value) =
             pair.ok_or_else(|| Failure::usage("expected FIELD=VALUE, @FILE or -"))?;

@@ -11,12 +11,12 @@ use aspen_client::Client;
 use aspen_coordination::registry::{
     ServiceDeregister, ServiceGet, ServiceHeartbeat, ServiceRegister,
 };
+use net_commands::Printer;
 use tokio::process::Command;
 use tokio::time::sleep;
 
 use crate::commands::guarded::{Process, Signals, ended_with};
 use crate::outcome::{Failure, Outcome};
-use crate::print::Printer;
 
 /// Longest time to tell the cluster that the server has ended. The registration ends by itself.
 const FAREWELL: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub(super) async fn run(
             code = process.end(&mut signals) => code,
             failure = registration.keep() => {
                 // The server runs on without a registration.
-                Printer::new(false, false).failure(&failure);
+                Printer::new(false).failure(&failure);
                 process.end(&mut signals).await
             }
         },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_api::Prefix;
-use aspen_logs::{ClusterLogs, Want};
+use aspen_logs::{ClusterLogs, Intent};
 use net_daemons::NewDaemon;
 use net_redex::{LogsError, Position};
 use tokio::sync::watch;
@@ -44,9 +44,9 @@ impl Counting {
         let begun = Instant::now();
         let all = Prefix::ALL;
         let wants = vec![
-            Want::Read { prefix: all.clone() },
-            Want::Write { prefix: all.clone() },
-            Want::Daemons { prefix: all },
+            Intent::Read { prefix: all.clone() },
+            Intent::Write { prefix: all.clone() },
+            Intent::Daemons { prefix: all },
         ];
         let logs = ClusterLogs::open(cluster.client(), wants).await;
         let logs = logs.map_err(DevError::request("access to logs"))?;

@@ -20,7 +20,7 @@ const RECOVERY: Duration = Duration::from_secs(30);
 /// Pause between two looks at whether it does.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What is known after the leader was killed.
+/// The state after the leader was killed.
 pub(super) struct Killed {
     /// The node that was killed.
     pub(super) node: u64,

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 
-use super::patiently;
+use super::retry;
 use crate::cli::program;
 use crate::process::{Node, ticket, ticket_path};
 use crate::ran::{Ran, isolated};
@@ -47,7 +47,7 @@ impl Cluster {
         cluster.add_learner(3);
         cluster.admin("cluster change-membership 1 2 3");
         let knows_all = |id| ticket(&cluster.data(id)).peers().len() == NODES.len();
-        patiently("tickets with all members", || {
+        retry("tickets with all members", || {
             NODES.into_iter().all(knows_all).then_some(()).ok_or_else(String::new)
         });
         cluster
@@ -150,7 +150,7 @@ impl Cluster {
     /// Repeats a command with all rights until it succeeds, and returns its JSON.
     pub(super) fn admin(&self, line: &str) -> Value {
         let words: Vec<_> = ["--json"].into_iter().chain(line.split(' ')).collect();
-        patiently(line, || {
+        retry(line, || {
             let ran = self.run(&words);
             if ran.code == 0 {
                 Ok(ran.json())
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     pub(super) fn leader(&self) -> u64 {
-        patiently("a leader", || {
+        retry("a leader", || {
             let status = self.admin("cluster status");
             let leader =
                 status["nodes"].as_array().unwrap().iter().find(|n| n["is_leader"] == true);
@@ -171,7 +171,7 @@ impl Cluster {
 
     /// Makes a node the leader, so that checks read its copy of the data.
     pub(super) fn make_leader(&self, id: u64) {
-        patiently(&format!("node {id} as the leader"), || {
+        retry(&format!("node {id} as the leader"), || {
             let ran = self.run(&["cluster", "transfer-leader", "--to", &id.to_string()]);
             if self.leader() == id { Ok(()) } else { Err(ran.stderr) }
         });
@@ -179,7 +179,7 @@ impl Cluster {
 
     /// Waits until `cluster health` says `words`.
     pub(super) fn wait_for_complaint(&self, words: &str) {
-        patiently(&format!("\"{words}\" in the cluster's health"), || {
+        retry(&format!("\"{words}\" in the cluster's health"), || {
             let ran = self.run(&["cluster", "health"]);
             let text = format!("{}{}", ran.text(), ran.stderr);
             if text.contains(words) { Ok(()) } else { Err(text) }

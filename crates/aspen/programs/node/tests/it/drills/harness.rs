@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::cluster::{Cluster, Shells};
 use super::probe::{Call, Probe};
-use super::{PATIENCE, PAUSE, patiently, within};
+use super::{PATIENCE, PAUSE, retry, within};
 use crate::cli::program;
 use crate::plugins::module;
 use crate::ran::Ran;
@@ -114,7 +114,7 @@ impl Drill {
         }
         if writer.probe.has("prepare") {
             let root = self.cluster.root_token();
-            patiently(&format!("{}: prepare", writer.probe.name), || {
+            retry(&format!("{}: prepare", writer.probe.name), || {
                 let ran = self.call(writer, "prepare", &root, &Round::default()).finish();
                 if ran.code == 0 { Ok(()) } else { Err(failure(&ran)) }
             });
@@ -133,7 +133,7 @@ impl Drill {
     pub(super) fn call(&self, writer: &Writer, function: &str, token: &str, round: &Round) -> Call {
         let turn = round.number + usize::from(function == "check");
         let mut variables =
-            patiently("a running node", || self.cluster.addresses(turn).ok_or_else(String::new));
+            retry("a running node", || self.cluster.addresses(turn).ok_or_else(String::new));
         let path = std::env::var("PATH").unwrap();
         let own = [
             ("PATH", format!("{}:{path}", program().parent().unwrap().display())),
@@ -165,9 +165,7 @@ impl Drill {
 
     /// Tries new rounds until one is acknowledged, and returns its number.
     pub(super) fn write(&self, writer: &Writer) -> usize {
-        patiently(&format!("{}: write", writer.probe.name), || {
-            self.try_write(writer, &writer.token)
-        })
+        retry(&format!("{}: write", writer.probe.name), || self.try_write(writer, &writer.token))
     }
 
     /// Has each probe write one more round.
@@ -198,7 +196,7 @@ impl Drill {
     /// Within [`Self::while_writing`]: waits until each probe has an acknowledged round that began after now.
     pub(super) fn wait_for_writes(&self) {
         let before: Vec<_> = self.writers.iter().map(Writer::started).collect();
-        patiently("a new round of each probe", || {
+        retry("a new round of each probe", || {
             let mut stuck = String::new();
             for (writer, before) in self.writers.iter().zip(&before) {
                 if writer.acknowledged().iter().all(|round| round.number <= *before) {

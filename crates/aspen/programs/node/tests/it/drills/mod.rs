@@ -34,6 +34,6 @@ fn within<T>(
 }
 
 /// Repeats an attempt until it succeeds, or fails the drill with its last error.
-fn patiently<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+fn retry<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
     within(PATIENCE, attempt).unwrap_or_else(|why| panic!("gave up waiting for {what}: {why}"))
 }

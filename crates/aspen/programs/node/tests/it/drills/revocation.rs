@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::cluster::Shells;
 use super::harness::{Drill, Round, Writer, failure, sample};
 use super::probe::Call;
-use super::{patiently, within};
+use super::{retry, within};
 
 /// The exit code for "permission denied".
 const DENIED: i32 = 5;
@@ -16,7 +16,7 @@ const DENIED: i32 = 5;
 fn follow(drill: &Drill, writer: &Writer, token: &str) -> Call {
     let start = || drill.call(writer, "follow", token, &Round::default());
     let mut call = start();
-    patiently(&format!("{}: output of follow", writer.probe.name), || {
+    retry(&format!("{}: output of follow", writer.probe.name), || {
         drill.write(writer);
         if call.has_ended() {
             return Err(failure(&std::mem::replace(&mut call, start()).finish()));
@@ -32,7 +32,7 @@ fn assert_ends(drill: &Drill, writer: &Writer, mut call: Call) {
     let mut has_ended = || call.has_ended().then_some(()).ok_or_else(String::new);
     let _ = within(Duration::from_secs(writer.probe.grace_seconds), &mut has_ended);
     let late = sample(drill.write(writer));
-    patiently(&format!("{name}: the end of follow"), has_ended);
+    retry(&format!("{name}: the end of follow"), has_ended);
     let ran = call.finish();
     assert!(!ran.text().contains(&late), "{name}: a revoked token got new data");
     assert_ne!(ran.code, 0, "{name}: follow has ended without an error");
@@ -51,12 +51,12 @@ fn a_token_is_revoked_while_it_waits() {
             return;
         }
         let token = drill.cluster.token(&format!("revoked-{}", probe.name), &probe.rights);
-        patiently(&format!("{}: write", probe.name), || drill.try_write(writer, &token));
+        retry(&format!("{}: write", probe.name), || drill.try_write(writer, &token));
         let call = probe.has("follow").then(|| follow(&drill, writer, &token));
         drill.cluster.admin(&format!("token revoke {token}"));
         call.into_iter().for_each(|call| assert_ends(&drill, writer, call));
         // A follower may hear of the revocation a moment later.
-        patiently(&format!("{}: a denied write", probe.name), || {
+        retry(&format!("{}: a denied write", probe.name), || {
             let round = writer.next_round();
             let ran = drill.call(writer, "write", &token, &round).finish();
             if ran.code == DENIED { Ok(()) } else { Err(failure(&ran)) }

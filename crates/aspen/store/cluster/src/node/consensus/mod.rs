@@ -1,7 +1,7 @@
 //! A node's part in consensus: what openraft knows of leader, terms and members, changes of the members,
 //! and what the state has applied and made durable.
 //!
-//! What is read here is what this node has seen; another may lead or belong by now.
+//! These functions return this node's view; the leader or the members may have changed since.
 
 mod applied;
 mod checkpoint;
@@ -95,7 +95,7 @@ pub(super) async fn in_time<T>(
 }
 
 impl Consensus {
-    /// Starts to take part. One that must not stand for election yet is told so later (`elect`).
+    /// Starts to take part. A node that must not stand for election yet is told so later (`elect`).
     pub(super) async fn run(&self, may_stand: bool) -> Result<(), StartError> {
         if !may_stand {
             // Standing for election would break the same promise as voting for another.

@@ -29,7 +29,7 @@ pub(super) const SNAPSHOT_FOLDER: &str = "snapshots";
 
 /// The parts of a folder that belong together.
 pub(super) struct Folder {
-    /// What is kept back of the disk.
+    /// The disk's reserved space.
     pub(super) reserve: Arc<Reserve>,
     pub(super) log: RaftLog,
     pub(super) store: Arc<Store>,

@@ -186,7 +186,7 @@ pub struct Recovered {
 pub async fn recover(config: ClusterConfig) -> Result<Recovered, StartError> {
     let Folder { log, store, file, .. } = open(&config)?;
     // On a full disk it says so.
-    log.end_patience();
+    log.stop_waiting_for_space();
     let ends = [log.last(), store.progress().applied];
     let last = ends.into_iter().flatten().max_by_key(|id| id.index).ok_or_else(|| {
         StartError::Config(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aspen_api::cluster::{ClusterStateResult, NodeInfoResult};
 use aspen_api::limits::{MAX_CLUSTER_PEERS, MAX_VOTERS};
-use aspen_api::{ApiError, ErrorCode, Level, MemberId};
+use aspen_api::{ApiError, ErrorCode, Level, MemberId, invalid};
 use net_types::limits::MAX_PEER_ADDRS;
 use net_types::{EntityId, PeerAddr};
 
@@ -24,10 +24,6 @@ type Voters = Result<BTreeSet<u64>, ApiError>;
 
 pub(super) fn conflict(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
-}
-
-fn invalid(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 fn not_found(text: impl Into<String>) -> ApiError {
@@ -145,8 +141,8 @@ pub(super) struct Learner {
     pub(super) is_behind: bool,
 }
 
-/// `CONFLICT` if the vote of `id` would endanger a majority now. Nothing forces the vote of one that does not
-/// answer: a cluster of one would be lost by it.
+/// `CONFLICT` if the vote of `id` would endanger a majority now. Nothing forces the vote of a learner that does
+/// not answer: a cluster of one would be lost by it.
 pub(super) fn ensure_promotable(id: MemberId, learner: Learner, is_force: bool) -> Allowed {
     let is_soon = learner.since_change.is_some_and(|since| since < MEMBERSHIP_COOLDOWN);
     let text = if !learner.is_near {
@@ -210,8 +206,8 @@ pub(super) fn next_leader(
 
 /// Whether a voter that has the entries up to `matched` can have the rest of the log, up to `last`, at once.
 ///
-/// A voter that cannot ignores the transfer, and the old leader takes no writes until it is elected again.
-/// One that lacks entries that are `purged` needs a snapshot first.
+/// A voter that cannot ignores the transfer, and the old leader takes no writes until it is elected again. A
+/// learner that lacks entries that are `purged` needs a snapshot first.
 pub(super) fn is_near(matched: u64, last: Option<u64>, purged: Option<u64>) -> bool {
     let nearly_last = last.map(|last| last.saturating_sub(MAX_APPEND_ENTRIES as u64));
     Some(matched) >= nearly_last.max(purged)

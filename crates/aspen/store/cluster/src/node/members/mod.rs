@@ -1,6 +1,6 @@
-//! The members of the cluster: starting it, adding, promoting and removing members, handing leadership
-//! on, and following what others change. What is allowed is decided in [`membership`]. Only a
-//! leader that is a member changes the members.
+//! The members of the cluster: starting it, adding, promoting and removing members, handing leadership on, and
+//! following what others change. [`membership`] decides which changes are allowed. Only a leader that is a
+//! member changes the members.
 
 mod membership;
 
@@ -61,8 +61,8 @@ pub(super) struct Members {
     pub(super) replica: Replica,
     /// When this node last saw the voters change.
     voters_changed_at: Mutex<Option<Instant>>,
-    /// Shared by nodes that join, exclusive to the start of a cluster and to a step of the level: the
-    /// level that a node was found fit for is the one that it meets.
+    /// Shared by nodes that join, exclusive to the start of a cluster and to a step of the level: the level
+    /// that a node was found fit for is the level that it meets.
     level_gate: tokio::sync::RwLock<()>,
 }
 
@@ -192,7 +192,7 @@ impl Members {
         Ok(self.state())
     }
 
-    /// What is known of a learner once it has what the log holds now, or did not get it in time. One that was
+    /// The state of a learner once it has what the log holds now, or did not get it in time. A learner that was
     /// just added has not answered yet.
     async fn learner(&self, id: MemberId) -> Learner {
         let now = self.consensus.config.clock.now();
@@ -221,12 +221,11 @@ impl Members {
         Ok(self.state())
     }
 
-    /// Changes the voters. The identities of those that leave are kept, so that they can still be expunged
-    /// by their numbers.
+    /// Changes the voters. The identities of departing members are kept, so that they can still be expunged by
+    /// their numbers.
     async fn change_to(&self, voters: BTreeSet<u64>) -> Result<(), ApiError> {
         self.hand_to_one_of(&voters).await?;
-        // One that leads since a moment ago has not committed an entry of its own, without which the members
-        // cannot change.
+        // A new leader has not committed an entry of its own, without which the members cannot change.
         let has_own_entry = |metrics: &RaftMetrics<Types>| {
             let applied = metrics.last_applied.map(|id| id.committed_leader_id().term);
             applied == Some(metrics.current_term)
@@ -330,7 +329,10 @@ impl Members {
 
     /// Hands leadership to a voter that is fit for it and has nearly the whole log; `CONFLICT` if there is
     /// none.
-    pub(super) async fn hand_to_one(&self, is_fit: impl Fn(u64) -> bool) -> Result<(), ApiError> {
+    pub(super) async fn transfer_to_any(
+        &self,
+        is_fit: impl Fn(u64) -> bool,
+    ) -> Result<(), ApiError> {
         let near: BTreeSet<u64> = self.consensus.metrics(|metrics| {
             let purged = metrics.purged.as_ref().map(|id| id.index());
             let is_near = |id: &u64| {

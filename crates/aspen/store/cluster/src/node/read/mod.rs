@@ -12,6 +12,7 @@ use aspen_api::kv::{Consistency, ReadKey};
 use aspen_api::{ApiError, ErrorCode};
 use aspen_auth::{Rejection, TokenId, revocation_key};
 use aspen_kv::{Query, ReadError};
+use net_types::Backoff;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::Semaphore;
@@ -27,8 +28,8 @@ use held_scans::HeldScans;
 
 /// Confirmations tried for one round of reads.
 const ATTEMPTS: u32 = 5;
-/// Wait before the second confirmation; doubled before each further one.
-const FIRST_RETRY: Duration = Duration::from_millis(50);
+/// The first and the longest pause between confirmations.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(400));
 /// Time for all of them.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -133,7 +134,7 @@ impl Reader {
                     );
                 }
             }
-            // A replica that lags may get there. What is newer than the newest is not.
+            // A replica that lags may get there. A revision beyond the newest is invalid.
             let is_ahead = matches!(error, ReadError::NotReached { .. });
             match is_ahead && consistency != Consistency::Stale {
                 true => ApiError::new(ErrorCode::InvalidRequest, error.to_string()),
@@ -146,15 +147,14 @@ impl Reader {
 /// Confirms that this node still leads, also if a quorum is slow to say so.
 async fn confirm(consensus: Arc<Consensus>, voter_probe: Arc<VoterProbe>) -> Result<(), ApiError> {
     let confirm = async {
-        let mut wait = FIRST_RETRY;
+        let mut backoff = Backoff::new(PAUSES);
         let mut attempt = 1;
         loop {
             match consensus.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
                 Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))
                     if attempt < ATTEMPTS =>
                 {
-                    tokio::time::sleep(wait).await;
-                    wait *= 2;
+                    tokio::time::sleep(backoff.pause()).await;
                     attempt += 1;
                 }
                 result => return result.map(drop).map_err(|error| of_read(&error)),

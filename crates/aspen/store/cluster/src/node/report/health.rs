@@ -1,10 +1,10 @@
 //! A node's judgement of its cluster, as a function of what it knows.
 
-use aspen_api::cluster::{Faculty, HealthReason, HealthStatus};
+use aspen_api::cluster::{HealthCheck, HealthReason, HealthStatus};
 
 use crate::net::OddClock;
 use crate::node::consensus::Leadership;
-use crate::room::{Room, Rooms};
+use crate::room::{DiskSpace, QuorumSpace};
 
 /// Entries that a healthy follower may lag behind what it knows to be committed.
 const HEALTHY_LAG: u64 = 1_000;
@@ -19,7 +19,7 @@ pub(super) struct Observed {
     pub(super) unreadable: Option<String>,
     pub(super) has_log_failed: bool,
     /// What the data disks have room for.
-    pub(super) rooms: Rooms,
+    pub(super) rooms: QuorumSpace,
     /// Whether consensus runs.
     pub(super) is_running: bool,
     pub(super) leadership: Leadership,
@@ -59,33 +59,33 @@ fn odd_clock(clock: &OddClock, node: String) -> String {
 }
 
 /// What a node cannot do for want of room on the data disks, and why.
-fn lack_of_room(rooms: Rooms, leads: bool) -> Option<(Option<Faculty>, &'static str)> {
-    let writable = Some(Faculty::Writable);
+fn lack_of_room(rooms: QuorumSpace, leads: bool) -> Option<(Option<HealthCheck>, &'static str)> {
+    let writable = Some(HealthCheck::Writable);
     match (rooms.own, leads) {
-        (Room::Ample, true) if rooms.is_majority_full => Some((
+        (DiskSpace::Ample, true) if rooms.is_majority_full => Some((
             writable,
             "the data disks of too many voters are almost full: writes that add data are refused. Delete keys \
              with `aspen-cli kv delete PREFIX --prefix`, or enlarge the disks",
         )),
-        (Room::Ample, _) => None,
-        (Room::Scarce, true) => Some((
+        (DiskSpace::Ample, _) => None,
+        (DiskSpace::Scarce, true) => Some((
             writable,
             "the data disk is almost full: writes that add data are refused. Delete keys with `aspen-cli kv \
              delete PREFIX --prefix`, remove other files, or enlarge the disk",
         )),
-        (Room::Scarce, false) => Some((
+        (DiskSpace::Scarce, false) => Some((
             None,
             "the data disk is almost full: as leader this node would refuse writes that add data. Remove other \
              files, or enlarge the disk",
         )),
-        (Room::Spent | Room::Full, true) => Some((
+        (DiskSpace::Spent | DiskSpace::Full, true) => Some((
             writable,
             "the data disk is full and its reserve is used up: writes are refused. Remove other files, or \
              enlarge the disk",
         )),
         // What it shows grows old.
-        (Room::Spent | Room::Full, false) => Some((
-            Some(Faculty::Readable),
+        (DiskSpace::Spent | DiskSpace::Full, false) => Some((
+            Some(HealthCheck::Readable),
             "the data disk is full and its reserve is used up: this node stores nothing. Remove other files, or \
              enlarge the disk",
         )),
@@ -106,7 +106,7 @@ pub(super) fn judge(
     let mut note = |is_so: bool, prevents, text: &str| {
         is_so.then(|| broken.push(HealthReason { prevents, text: text.to_owned() }));
     };
-    let is_dead = Some(Faculty::Alive);
+    let is_dead = Some(HealthCheck::Alive);
     let text = "the log takes no more writes: see the node's own log, and restart the node";
     note(observed.has_log_failed, is_dead, text);
     let text = "consensus has ended: see the node's own log, and restart the node";
@@ -116,15 +116,15 @@ pub(super) fn judge(
     note(observed.is_damaged, None, &text);
     if let Some(error) = &observed.unreadable {
         let text = format!("a part of the state cannot be read. {replace_own}. The error: {error}");
-        note(true, Some(Faculty::Readable), &text);
+        note(true, Some(HealthCheck::Readable), &text);
     }
     for (_, _, how) in observed.different.iter().filter(|(_, is_own, _)| *is_own) {
         let text =
             format!("the state of this node differs from that of the others {how}. {replace_own}");
-        note(true, Some(Faculty::Readable), &text);
+        note(true, Some(HealthCheck::Readable), &text);
     }
     if let Some(text) = observed.leadership.lack().filter(|_| observed.is_running) {
-        note(true, Some(Faculty::Readable), observed.absence.as_ref().unwrap_or(&text));
+        note(true, Some(HealthCheck::Readable), observed.absence.as_ref().unwrap_or(&text));
     }
     let leads = matches!(observed.leadership, Leadership::Own { .. });
     let mut hampered = Vec::new();
@@ -165,7 +165,7 @@ pub(super) fn judge(
         note(None, refusal.clone());
     }
     for (id, seconds) in &observed.stalled {
-        // Of one that does not answer this is known already.
+        // For a silent follower this is known already.
         if observed.followers.iter().any(|(follower, _, answers)| follower == id && *answers) {
             note(
                 None,
@@ -199,7 +199,7 @@ mod tests {
             is_damaged: false,
             unreadable: None,
             has_log_failed: false,
-            rooms: Rooms::default(),
+            rooms: QuorumSpace::default(),
             is_running: true,
             leadership: Leadership::Other { leader: 2, is_heard: true },
             absence: None,
@@ -215,16 +215,16 @@ mod tests {
 
     #[test]
     fn each_fault_has_its_status_and_says_what_it_is_and_what_it_prevents() {
-        use Faculty::{Alive, Readable, Writable};
+        use HealthCheck::{Alive, Readable, Writable};
         use HealthStatus::{Degraded, Healthy, Unhealthy};
         let own = |is_answered| Leadership::Own { is_answered };
         let led = |leadership| Observed { leadership, ..good() };
         let silent = Leadership::Other { leader: 2, is_heard: false };
         let lost = Observed { absence: Some("2 of 3 voters".into()), ..led(silent) };
-        let rooms = |own| Rooms { own, is_majority_full: false };
-        let full = |leadership| Observed { rooms: rooms(Room::Scarce), ..led(leadership) };
-        let gone = |leadership| Observed { rooms: rooms(Room::Full), ..led(leadership) };
-        let others = Rooms { own: Room::Ample, is_majority_full: true };
+        let rooms = |own| QuorumSpace { own, is_majority_full: false };
+        let full = |leadership| Observed { rooms: rooms(DiskSpace::Scarce), ..led(leadership) };
+        let gone = |leadership| Observed { rooms: rooms(DiskSpace::Full), ..led(leadership) };
+        let others = QuorumSpace { own: DiskSpace::Ample, is_majority_full: true };
         for (observed, status, prevents, reason) in [
             (good(), Healthy, None, None),
             (led(own(true)), Healthy, None, None),
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn what_breaks_a_node_is_named_before_what_hampers_it() {
         let both = Observed {
-            rooms: Rooms { own: Room::Scarce, is_majority_full: false },
+            rooms: QuorumSpace { own: DiskSpace::Scarce, is_majority_full: false },
             is_damaged: true,
             ..good()
         };

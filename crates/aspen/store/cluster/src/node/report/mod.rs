@@ -6,7 +6,7 @@ mod health;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aspen_api::cluster::{
-    Faculty, HealthReason, HealthResult, HealthStatus, LeaderResult, Member as ApiMember,
+    HealthCheck, HealthReason, HealthResult, HealthStatus, LeaderResult, Member as ApiMember,
     NodeInfoResult, RaftMetricsResult, RaftState, ReplicationProgress, TicketResult,
 };
 use aspen_api::limits::{MAX_CLUSTER_PEERS, MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS};
@@ -24,7 +24,7 @@ use super::handle::ClusterNode;
 use super::replica::Replica;
 use crate::condition::ensure;
 use crate::limits::SNAPSHOT_RETRY;
-use crate::room::Room;
+use crate::room::DiskSpace;
 use crate::types::{LogId, Types, next_index};
 use health::{Observed, judge};
 
@@ -64,8 +64,8 @@ impl ClusterNode {
     }
 
     /// Whether the node can do something for clients.
-    pub fn can(&self, faculty: Faculty) -> bool {
-        self.health().can(faculty)
+    pub fn can(&self, health_check: HealthCheck) -> bool {
+        self.health().can(health_check)
     }
 
     fn judge(&self) -> (HealthStatus, Vec<HealthReason>) {
@@ -271,7 +271,7 @@ impl ClusterNode {
         }
         let reserve = self.0.upkeep.reserve.bytes() as f64;
         out.gauge("aspen_disk_reserve_bytes", "Bytes kept back for a full data disk.", reserve);
-        let is_low = f64::from(self.0.condition.rooms.get().own != Room::Ample);
+        let is_low = f64::from(self.0.condition.rooms.get().own != DiskSpace::Ample);
         out.gauge("aspen_disk_is_low", "Whether the data disk lacks room for more data.", is_low);
         let Ok(view) = self.local_view() else { return };
         let header = view.header();

@@ -19,7 +19,7 @@ pub(crate) struct PeerAddresses {
     said: Mutex<BTreeMap<EntityId, PeerAddr>>,
 }
 
-/// `known` with the addresses of `first` before its own, and those of `last` after them.
+/// `known` with the addresses of `first` before its own, and the addresses of `last` after them.
 fn merged(first: Option<&PeerAddr>, known: &PeerAddr, last: &[PeerAddr]) -> PeerAddr {
     let mut addrs = Vec::new();
     for addr in first.into_iter().chain([known]).chain(last).flat_map(|peer| &peer.addrs) {

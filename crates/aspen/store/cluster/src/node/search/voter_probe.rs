@@ -30,7 +30,7 @@ const MEETING_ATTEMPTS: u32 = 60;
 const ASKED_AT_ONCE: usize = 16;
 
 /// What a voter said; `None` if it did not answer.
-type Answer = Option<Result<MembersResult, ApiError>>;
+type VoterReply = Option<Result<MembersResult, ApiError>>;
 
 /// What the questions have shown since a leader was last heard.
 #[derive(Debug, Default)]
@@ -50,7 +50,12 @@ struct Found {
 impl Found {
     /// Takes in a round of questions that began at `asked_at`. The node `own` knows the members that
     /// there are since an entry.
-    fn note(&mut self, asked_at: Instant, answers: Vec<(u64, Answer)>, own: (EntityId, Revision)) {
+    fn note(
+        &mut self,
+        asked_at: Instant,
+        answers: Vec<(u64, VoterReply)>,
+        own: (EntityId, Revision),
+    ) {
         let count = answers.len();
         let mut strangers = 0;
         let mut silent = BTreeMap::new();
@@ -74,7 +79,7 @@ impl Found {
         self.is_removed = 2 * strangers > count || self.told.as_ref().is_some_and(is_left_out);
     }
 
-    /// Keeps the newest answer; of equal ones, one that names a leader.
+    /// Keeps the newest answer; among equal answers, it prefers an answer that names a leader.
     fn learn(&mut self, told: MembersResult) {
         let rank =
             |told: &MembersResult| (told.since, told.state.nodes.iter().any(|node| node.is_leader));
@@ -92,7 +97,7 @@ fn is_stuck(members: &Membership, silent: &BTreeMap<u64, Instant>) -> bool {
     members.get_joint_config().iter().any(lacks_majority)
 }
 
-/// Who is silent, where and for how long.
+/// Lists the silent voters, with their addresses and the length of their silence.
 fn describe(members: &Membership, silent: &BTreeMap<u64, Instant>, now: Instant) -> String {
     let each = silent.iter().map(|(id, since)| {
         let addrs = members.get_node(id).map(|member| &member.0.addrs[..]).unwrap_or_default();
@@ -147,20 +152,20 @@ impl VoterProbe {
             })
             .collect();
         let answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
-        let answers: Vec<(u64, Answer)> = answers.collect().await;
+        let answers: Vec<(u64, VoterReply)> = answers.collect().await;
         self.find_silent(&voters, &answers);
         let own = (self.consensus.config.addr.entity_id, self.since());
         lock(&self.found).note(now, answers, own);
     }
 
     /// Asks a node for the members, and tells it where this one is.
-    fn ask_one(&self, peer: &PeerAddr) -> impl Future<Output = Answer> + Send + use<> {
+    fn ask_one(&self, peer: &PeerAddr) -> impl Future<Output = VoterReply> + Send + use<> {
         let question = GetMembers { asker: Some(self.consensus.config.addr.clone()) };
         self.consensus.peers.ask(peer, Class::Realtime, ANSWER_TIMEOUT, &question)
     }
 
-    /// Looks for silent voters where those that answer know them.
-    fn find_silent(&self, voters: &BTreeMap<u64, PeerAddr>, answers: &[(u64, Answer)]) {
+    /// Looks for silent voters at the addresses that the other voters report.
+    fn find_silent(&self, voters: &BTreeMap<u64, PeerAddr>, answers: &[(u64, VoterReply)]) {
         for (silent, _) in answers.iter().filter(|(_, answer)| answer.is_none()) {
             let Some(known) = voters.get(silent) else { continue };
             let told = answers.iter().filter_map(|(_, answer)| answer.as_ref()?.as_ref().ok());
@@ -175,8 +180,8 @@ impl VoterProbe {
         }
     }
 
-    /// Takes note of where a node is, and tells it where this one is until it answers: the one that has
-    /// moved may be either, and the leader may know neither.
+    /// Records a node's address, and sends it this node's address until it answers: either node may have moved,
+    /// and the leader may know neither address.
     pub(crate) fn meet(self: &Arc<Self>, peer: &PeerAddr) {
         self.addresses.note(peer);
         let (voter_probe, peer) = (Arc::downgrade(self), peer.clone());
@@ -193,8 +198,8 @@ impl VoterProbe {
         });
     }
 
-    /// Whom to ask: the voters that this node knows and, once the cluster has gone on without it,
-    /// those that it was told of.
+    /// Whom to ask: the voters that this node knows and, once the cluster has gone on without it, the voters
+    /// that it was told of.
     fn voters(&self) -> BTreeMap<u64, PeerAddr> {
         let told = match &*lock(&self.found) {
             Found { is_removed: true, told, .. } => told.clone(),
@@ -222,8 +227,7 @@ impl VoterProbe {
         lock(&self.found).is_removed
     }
 
-    /// The members: `own`, which are those that this node knows, or if it was removed those that it
-    /// was told of.
+    /// The members: `own`, which this node knows itself, or the reported members if this node was removed.
     pub(crate) fn members(&self, own: impl FnOnce() -> ClusterStateResult) -> MembersResult {
         let (since, is_removed) = (self.since(), self.is_removed());
         let found = lock(&self.found);

@@ -53,8 +53,8 @@ fn all_differing() -> Prefix {
 /// Hash and number of keys.
 type Sum = (u64, u64);
 
-/// The members whose sums differ from the one that most have; in doubt, from that of the leader, whose
-/// state clients have read.
+/// The members whose sums differ from the most common sum; in doubt, from the sum of the leader, whose state
+/// clients have read.
 fn differing(leader: u64, sums: &BTreeMap<u64, Sum>) -> Vec<u64> {
     let count = |sum: &Sum| sums.values().filter(|other| *other == sum).count();
     let rank = |(id, sum): &(&u64, &Sum)| (count(sum), **id == leader);
@@ -126,7 +126,7 @@ impl Comparison {
             let own = self.reader.answer(Consistency::Stale, &page).await?;
             let page = HashKeys { range: up_to(own.last_key.as_ref()), ..page };
             let mut sums = self.ask_all(&others, &page).await;
-            // One that does not answer is not judged this time.
+            // A member that does not answer is not judged this time.
             others.retain(|id, _| sums.contains_key(id));
             let leader = self.consensus.own().0;
             sums.insert(leader, (own.hash, own.count));

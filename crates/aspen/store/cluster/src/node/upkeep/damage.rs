@@ -48,15 +48,15 @@ impl Upkeep {
     async fn hand_to_healthy(&self) -> Result<(), ApiError> {
         let healthy = self.healthy_voters().await;
         let has_room = |id| self.consensus.peers.has_room(id) == Some(true);
-        match self.members.hand_to_one(|id| healthy.contains(&id) && has_room(id)).await {
+        match self.members.transfer_to_any(|id| healthy.contains(&id) && has_room(id)).await {
             Err(error) if error.code == ErrorCode::Conflict => {
-                self.members.hand_to_one(|id| healthy.contains(&id)).await
+                self.members.transfer_to_any(|id| healthy.contains(&id)).await
             }
             handed => handed,
         }
     }
 
-    /// Asks the other voters how they are, and returns those that could lead.
+    /// Asks the other voters for their health, and returns the voters that could lead.
     pub(super) async fn healthy_voters(&self) -> BTreeSet<u64> {
         let own = self.consensus.own().0;
         let voters: Vec<(u64, PeerAddr)> = self.consensus.members(|members| {

@@ -1,14 +1,14 @@
 //! What a node does about a data disk that fills: it looks often, keeps a reserve, and lets another lead.
 //!
-//! What is decided is in [`crate::room`]. Nothing here has to be asked for: a disk that has room again is
-//! noticed by the next look.
+//! [`crate::room`] makes the decisions. Nothing here has to be asked for: a disk that has room again is noticed
+//! by the next look.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Upkeep;
 use crate::node::consensus::Consensus;
-use crate::room::{Kept, Room, Rooms};
+use crate::room::{DiskSpace, Kept, QuorumSpace};
 use crate::types::Membership;
 
 /// Time between two looks at the disk. What takes from the reserve brings the next look forward.
@@ -17,8 +17,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Looks that a leader without room waits for, since the disks of members often fill together.
 const PATIENT_LOOKS: u32 = 3;
 
-/// Whether the voters that say that they lack room leave no majority that has any. One that is silent
-/// counts as one without, once another says so.
+/// Whether the voters that say that they lack room leave no majority that has any. A silent member counts as
+/// full once another member reports a full disk.
 fn is_majority_full(members: &Membership, has_room: impl Fn(u64) -> Option<bool>) -> bool {
     let is_one_full = members.voter_ids().any(|id| has_room(id) == Some(false));
     is_one_full
@@ -32,7 +32,7 @@ impl Upkeep {
     /// Follows what the disk has room for.
     pub(super) async fn watch_disk(self: Arc<Self>) {
         loop {
-            self.look_at_disk().await;
+            self.check_disk().await;
             tokio::select! {
                 biased;
                 () = self.reserve.taken() => {}
@@ -41,7 +41,7 @@ impl Upkeep {
         }
     }
 
-    async fn look_at_disk(&self) {
+    async fn check_disk(&self) {
         let Consensus { config, log, store, applied, peers, .. } = &*self.consensus;
         if log.is_waiting() {
             log.retry();
@@ -50,19 +50,19 @@ impl Upkeep {
         let Ok(usage) = config.disk.usage() else { return };
         let before = self.condition.rooms.get();
         let own = before.own.next(usage, kept, log.is_waiting());
-        peers.note_report(config.member_id.0, config.top_level, own == Room::Ample);
+        peers.note_report(config.member_id.0, config.top_level, own == DiskSpace::Ample);
         let is_majority_full = self.consensus.is_leader()
             && self.consensus.members(|members| is_majority_full(members, |id| peers.has_room(id)));
-        let now = Rooms { own, is_majority_full };
+        let now = QuorumSpace { own, is_majority_full };
         self.condition.rooms.set(now);
-        log.set_frugal(own != Room::Ample);
+        log.set_small_segments(own != DiskSpace::Ample);
         store.set_low(now.is_low() && config.history.is_automatic);
         applied.set_available(usage.available_bytes);
         applied.set_low(now.is_low());
         if now.is_low() && !before.is_low() {
             // What memory holds is written while there is room for it: the reserve may be taken by others.
             applied.checkpoint.announce();
-            store.look_at_files();
+            store.check_files();
         }
         if before.own != own {
             report(own);
@@ -96,12 +96,12 @@ impl Upkeep {
         let mut looks = 0;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
-            let Rooms { own, is_majority_full } = self.condition.rooms.get();
+            let QuorumSpace { own, is_majority_full } = self.condition.rooms.get();
             // Without a majority that has room, another leader could do no more.
             let is_of_use = match own {
-                Room::Ample => false,
-                Room::Scarce => !is_majority_full,
-                Room::Spent | Room::Full => true,
+                DiskSpace::Ample => false,
+                DiskSpace::Scarce => !is_majority_full,
+                DiskSpace::Spent | DiskSpace::Full => true,
             };
             looks = if is_of_use && self.consensus.is_leader() { looks + 1 } else { 0 };
             if looks < PATIENT_LOOKS {
@@ -111,7 +111,7 @@ impl Upkeep {
             // A damaged one hands leadership back.
             let healthy = self.healthy_voters().await;
             let has_room = |id| self.consensus.peers.has_room(id) == Some(true);
-            match self.members.hand_to_one(|id| healthy.contains(&id) && has_room(id)).await {
+            match self.members.transfer_to_any(|id| healthy.contains(&id) && has_room(id)).await {
                 Ok(()) => tracing::warn!("another node leads, since the data disk here lacks room"),
                 Err(error) => {
                     tracing::debug!(%error, "this node leads on without room on its disk");
@@ -121,17 +121,17 @@ impl Upkeep {
     }
 }
 
-fn report(room: Room) {
+fn report(room: DiskSpace) {
     match room {
-        Room::Ample => tracing::info!("the data disk has room again; writes are accepted"),
-        Room::Scarce => tracing::error!(
+        DiskSpace::Ample => tracing::info!("the data disk has room again; writes are accepted"),
+        DiskSpace::Scarce => tracing::error!(
             "the data disk is almost full: writes that add data are refused until there is room; \
              delete keys or other files, or make it larger"
         ),
-        Room::Spent => tracing::error!(
+        DiskSpace::Spent => tracing::error!(
             "the data disk is full and its reserve nearly used up: remove other files or make it larger"
         ),
-        Room::Full => tracing::error!(
+        DiskSpace::Full => tracing::error!(
             "the data disk is full and its reserve is used up: this node stores nothing until there is \
              room; remove other files or make it larger"
         ),

@@ -26,7 +26,7 @@ use super::members::Members;
 use super::replica::Replica;
 use crate::condition::{Condition, stopped};
 use crate::limits::STALLED_AFTER;
-use crate::room::Room;
+use crate::room::DiskSpace;
 use crate::snapshot::Spool;
 use crate::state::StoreError;
 use crate::types::{Types, next_index};
@@ -61,7 +61,7 @@ pub(super) struct Upkeep {
     pub(super) stalls: Mutex<Stalls>,
     pub(super) replica: Replica,
     pub(super) members: Arc<Members>,
-    /// What is kept back of the disk.
+    /// The disk's reserved space.
     pub(super) reserve: Arc<Reserve>,
     /// Snapshots for followers.
     pub(super) spool: Arc<Spool>,
@@ -108,14 +108,14 @@ impl Upkeep {
         self.consensus.raft.runtime_config().elect(true);
     }
 
-    /// Greets the voters, and ends consensus if this process is not the one that they know.
+    /// Greets the voters, and ends consensus if this process is not the process that they know.
     async fn greet(self: Arc<Self>) {
         self.consensus.greeter.greet_voters(self.consensus.raft.server_metrics()).await;
         // It has ended already if this fails.
         let _ = self.consensus.raft.shutdown().await;
     }
 
-    /// Wakes those that wait for changes while no leader is heard of: another member may know more.
+    /// Wakes the callers that wait for changes while no leader is heard of: another member may know more.
     async fn send_watchers_away(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LEADER_INTERVAL).await;
@@ -302,7 +302,7 @@ impl Upkeep {
     async fn merge_files(self: Arc<Self>) {
         loop {
             let store = self.consensus.store.clone();
-            let is_low = self.condition.rooms.get().own != Room::Ample;
+            let is_low = self.condition.rooms.get().own != DiskSpace::Ample;
             let work = move || {
                 store.merge()?;
                 if is_low { store.shrink() } else { Ok(()) }

@@ -25,8 +25,8 @@ struct Position {
 pub(crate) struct Stalls(BTreeMap<u64, Position>);
 
 impl Stalls {
-    /// Takes in how far each follower is now, as the index after its last entry, and returns those
-    /// that count as stalled from now on. `committed` is the index after the last committed entry.
+    /// Takes in how far each follower is now, as the index after its last entry, and returns the followers that
+    /// count as stalled from now on. `committed` is the index after the last committed entry.
     pub(super) fn observe(
         &mut self,
         committed: u64,
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_follower_stalls_that_stands_still_while_others_go_further() {
         let at = |seconds: u64| Instant::from_nanos(seconds * 1_000_000_000);
-        // Looks at one follower: second, committed entries, and those that it has.
+        // Looks at one follower: second, committed entries, and the follower's entries.
         for (looks, expected) in [
             (&[(0, 5, 5), (9, 5, 5), (60, 5, 5)][..], None),
             (&[(0, 9, 5), (9, 9, 5)], None),

@@ -1,9 +1,9 @@
 //! Group commit without a batching delay.
 //!
-//! A proposal that finds a free slot goes at once. While all slots are taken, proposals gather;
-//! when a slot comes free, all that have gathered go together as one group. So a lone client
-//! does not wait, and many clients share appends, messages and syncs. Of the large ones only some go with a
-//! group, so that those who write little do not wait until the bytes of all others are written.
+//! A proposal that finds a free slot goes at once. While all slots are taken, proposals gather; when a slot
+//! comes free, all that have gathered go together as one group. So a lone client does not wait, and many
+//! clients share appends, messages and syncs. Of the large ones only some go with a group, so that small
+//! writers do not wait until the bytes of all others are written.
 //!
 //! Invariant: while a proposal waits, all slots are taken.
 
@@ -40,7 +40,7 @@ impl State {
         assert!(!is_any_waiting || self.slots_taken == SLOTS, "a proposal waits for none");
     }
 
-    /// Those that go together now.
+    /// The writes that form the next group.
     fn next_group(&mut self) -> Vec<Turn> {
         let small = self.small.len().min(GROUP_LIMIT);
         let mut group: Vec<_> = self.small.drain(..small).collect();

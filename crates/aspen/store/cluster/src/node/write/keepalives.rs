@@ -26,7 +26,7 @@ type Waiting = (LeaseId, oneshot::Sender<Result<LeaseKeepaliveResult, ApiError>>
 pub(crate) struct Keepalives(Mutex<HashMap<Option<KeySet>, Vec<Waiting>>>);
 
 impl Keepalives {
-    /// Renews a lease together with those that others with the same reach renew now.
+    /// Renews a lease in one batch with other renewals of the same reach.
     pub(crate) async fn renew(
         self: &Arc<Self>,
         proposer: &Arc<Proposer>,

@@ -1,5 +1,5 @@
 //! Log time: the stamps of a leader, as a function of its clocks, of what it has applied and of what it
-//! has heard of the leader before ([`HeardTime`]).
+//! has heard of the leader before ([`TimeEstimate`]).
 //!
 //! Invariants:
 //! - Stamps of one leader never fall, and none is below one that this node has applied.
@@ -19,7 +19,7 @@ use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_kv::LogClock;
 use net_types::{Instant, UnixMillis};
 
-use crate::net::HeardTime;
+use crate::net::TimeEstimate;
 use crate::node::consensus::AppliedTime;
 
 /// Longest time between a proposal and its effect on the state, with room to spare.
@@ -45,7 +45,7 @@ pub(super) struct StampInput {
     /// Log time of the state.
     pub(super) applied: AppliedTime,
     /// What members have told of log time.
-    pub(super) heard: HeardTime,
+    pub(super) heard: TimeEstimate,
     /// Whether anything in the state expires.
     pub(super) has_deadlines: bool,
 }
@@ -110,7 +110,7 @@ mod tests {
     ) -> StampInput {
         let (wall, applied_term) = (UnixMillis(wall), Some(term));
         let applied = AppliedTime { log_time_ms, term, at: now };
-        let heard = HeardTime::NONE;
+        let heard = TimeEstimate::NONE;
         StampInput { term, now, wall, applied_term, applied, heard, has_deadlines }
     }
 
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_continues_the_clock_that_it_has_heard_unless_a_later_leader_stamped() {
-        let mut heard = HeardTime::NONE;
+        let mut heard = TimeEstimate::NONE;
         heard.lead(2, 50_000, at(10));
         let applied = |term| AppliedTime { log_time_ms: 1_000, term, at: at(1_010) };
         let input =

@@ -68,7 +68,7 @@ mod tests {
     /// bytes.
     struct Disk {
         pace: f64,
-        /// Bytes that no checkpoint writes yet, those of the one under way, and what is left of it.
+        /// Bytes that no checkpoint writes yet, the bytes of the running checkpoint, and what is left of it.
         gathered: f64,
         frozen: f64,
         checkpoint: f64,

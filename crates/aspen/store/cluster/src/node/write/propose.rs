@@ -9,7 +9,7 @@ use aspen_api::codec::Wire;
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_api::{ApiError, ClusterTime, ErrorCode, KeySet, RequestId, UnixMillis};
 use aspen_kv::{Command, Proposal, Reply};
-use net_types::{Histogram, lock};
+use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
 
@@ -57,14 +57,17 @@ impl Proposer {
 
     /// Log time now, as this node would stamp an entry.
     pub(crate) fn log_now_ms(&self, brings_deadline: bool) -> u64 {
+        // Callers have several threads. Inputs that are older than the inputs of the last stamp would move the
+        // clock.
+        let mut log_time = lock(&self.log_time);
         // Read before the state's log time, so that the state is not older than this says.
         let (term, applied_term) = self.consensus.terms();
         let (applied, has_deadlines) = self.consensus.applied.log_time();
         let Consensus { config, peers, .. } = &*self.consensus;
-        let (now, wall) = (config.clock.now(), peers.agreed.wall());
-        let heard = peers.log_time();
+        let (wall, heard) = (peers.agreed.wall(), peers.log_time());
+        // Read last: with an earlier instant, the clock would run ahead by any delay of this thread.
+        let now = config.clock.now();
         let input = StampInput { term, now, wall, applied_term, applied, heard, has_deadlines };
-        let mut log_time = lock(&self.log_time);
         let stamp_ms = log_time.stamp_ms(input, brings_deadline);
         if applied_term == Some(term) && self.consensus.leads_in(term) {
             peers.lead_log_time(term, stamp_ms, now);
@@ -150,7 +153,7 @@ impl Proposer {
     async fn propose_admitted(&self, mut proposal: Proposal) -> Result<Reply, ApiError> {
         let _permit = self.gate.enter(proposal.command.size_hint()).await;
         let brings_deadline = proposal.command.brings_deadline();
-        let mut wait = FIRST_WAIT;
+        let mut backoff = Backoff::new((FIRST_WAIT, LAST_WAIT));
         loop {
             // A new leader knows what time it is once it has applied what it inherits. A lower stamp would
             // stop log time for as long as there was no leader.
@@ -176,13 +179,13 @@ impl Proposer {
                     Err(error) => return Err(of_write(error)),
                 }
             }
+            let wait = backoff.pause();
             if wait >= LAST_WAIT {
                 return Err(unavailable("no quorum answers the leader"));
             }
             // It leads, but no quorum has answered it yet or for a while; nothing was written. A new
             // leader is in this state for one exchange.
             tokio::time::sleep(wait).await;
-            wait *= 2;
         }
     }
 }

@@ -16,7 +16,7 @@ use super::RowKey;
 const MAX_GAPS: usize = 1_024;
 
 /// The first key of a stretch, and the first one behind it; `None` if that is the end of the table.
-pub(super) type Stretch = (RowKey, Option<RowKey>);
+pub(super) type KeySpan = (RowKey, Option<RowKey>);
 
 /// The stretches that are known of one table. A copy does not change with the original.
 #[derive(Default)]
@@ -40,7 +40,7 @@ fn reaches(end: Option<&RowKey>, key: &[u8]) -> bool {
 
 impl Gaps {
     /// A range without the stretch where a walk over it would begin; `None` if nothing is left.
-    pub(super) fn shorten(&self, range: &Stretch, order: Order) -> Option<Stretch> {
+    pub(super) fn shorten(&self, range: &KeySpan, order: Order) -> Option<KeySpan> {
         let (from, to) = range.clone();
         let gaps = lock(&self.0);
         match order {
@@ -64,7 +64,7 @@ impl Gaps {
     }
 
     /// Notes a stretch.
-    pub(super) fn note(&self, (mut start, mut end): Stretch) {
+    pub(super) fn note(&self, (mut start, mut end): KeySpan) {
         let mut gaps = lock(&self.0);
         if gaps.len() >= MAX_GAPS {
             // The next walks find those again that still matter.
@@ -136,7 +136,7 @@ mod tests {
 
     type Key = Vec<u8>;
 
-    fn within(rows: &BTreeSet<Key>, (from, to): &Stretch) -> Vec<Key> {
+    fn within(rows: &BTreeSet<Key>, (from, to): &KeySpan) -> Vec<Key> {
         let is_within = |key: &&Key| ***key >= **from && to.as_ref().is_none_or(|to| ***key < **to);
         rows.iter().filter(is_within).cloned().collect()
     }

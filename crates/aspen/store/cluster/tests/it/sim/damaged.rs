@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_api::cluster::{Faculty, HealthStatus};
+use aspen_api::cluster::{HealthCheck, HealthStatus};
 use aspen_api::kv::{Consistency, ScanKeys};
 use aspen_api::{ErrorCode, MemberId, Prefix};
 use net_disk::Disk;
@@ -86,10 +86,10 @@ fn a_leader_with_a_damaged_state_hands_over_and_says_so() {
                 let node = world.node(victim).unwrap();
                 let refused = send(&node, scan()).await.unwrap_err();
                 assert_eq!(refused.code, ErrorCode::ServiceUnavailable, "{refused}");
-                assert!(!node.can(Faculty::Readable));
+                assert!(!node.can(HealthCheck::Readable));
                 let next = until(|| world.leader().filter(|n| *n != victim)).await;
                 let next = world.node(next).unwrap();
-                until(|| next.can(Faculty::Readable).then_some(())).await;
+                until(|| next.can(HealthCheck::Readable).then_some(())).await;
                 assert_eq!(send(&next, scan()).await.unwrap().entries.len(), 21);
                 for _ in 0..100 {
                     assert!(!node.is_leader(), "it does not lead again");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_api::cluster::{Faculty, HealthStatus};
+use aspen_api::cluster::{HealthCheck, HealthStatus};
 use aspen_api::kv::{Compact, Transact, TransactionOperation, WriteOperation};
 use aspen_api::lease::{LeaseGrant, LeaseRevoke};
 use aspen_api::{ApiError, ErrorCode, KeyRange, KeyValueStore, LeaseId, MemberId};
@@ -32,7 +32,7 @@ async fn all_are(world: &World, status: HealthStatus) {
 async fn leader_that(world: &World, is_writable: bool) -> ClusterNode {
     until(|| {
         let node = world.leader().and_then(|n| world.node(n))?;
-        (node.can(Faculty::Writable) == is_writable).then_some(node)
+        (node.can(HealthCheck::Writable) == is_writable).then_some(node)
     })
     .await
 }
@@ -184,7 +184,7 @@ fn a_leader_without_room_lets_another_lead_and_writes_go_on() {
                 world.fill_disk(full, 0);
                 let node = until(|| {
                     let other = world.leader().filter(|n| *n != full)?;
-                    world.node(other).filter(|node| node.can(Faculty::Writable))
+                    world.node(other).filter(|node| node.can(HealthCheck::Writable))
                 })
                 .await;
                 // More than the reserve of the full disk holds.
@@ -193,8 +193,8 @@ fn a_leader_without_room_lets_another_lead_and_writes_go_on() {
                     put(&node, &format!("{n}"), &value).await.unwrap();
                 }
                 let behind = world.node(full).unwrap();
-                assert!(behind.can(Faculty::Alive));
-                until(|| (!behind.can(Faculty::Readable)).then_some(())).await;
+                assert!(behind.can(HealthCheck::Alive));
+                until(|| (!behind.can(HealthCheck::Readable)).then_some(())).await;
                 world.clear_disk(full);
                 all_are(world, HealthStatus::Healthy).await;
                 world.converge().await.unwrap();
@@ -231,7 +231,7 @@ fn a_disk_that_takes_no_writes_ends_no_node_and_loses_nothing() {
                     NODES.iter().for_each(|n| world.exhaust_disk(*n, 5 * round + n));
                     let node = until(|| world.leader().and_then(|n| world.node(n))).await;
                     write_until_silent(&node, round, &mut confirmed).await;
-                    assert!(NODES.iter().all(|n| world.node(*n).unwrap().can(Faculty::Alive)));
+                    assert!(NODES.iter().all(|n| world.node(*n).unwrap().can(HealthCheck::Alive)));
                     if round % 2 == 0 {
                         NODES.iter().for_each(|n| world.crash(*n));
                     }

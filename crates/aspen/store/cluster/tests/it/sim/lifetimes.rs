@@ -67,7 +67,7 @@ impl Life {
         }
     }
 
-    async fn look(&mut self, client: &mut Client) -> Result<(), String> {
+    async fn check(&mut self, client: &mut Client) -> Result<(), String> {
         let consistency = Consistency::Linearizable;
         let read = ReadKey { key: key(&self.name), consistency, revision: None };
         match client.request(read).await {
@@ -93,7 +93,7 @@ async fn live_for_a_time(client: &mut Client) -> Result<Life, String> {
     }
     let end = asked + time_to_live.mul_f64(1.3);
     while Instant::now() < end {
-        life.look(client).await?;
+        life.check(client).await?;
         let pause = client.below(300);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
@@ -122,7 +122,7 @@ async fn live_with_a_lease(client: &mut Client) -> Result<Option<Life>, String> 
     loop {
         let pause = client.below(time_to_live.as_millis() as u64 * 12 / 10);
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        life.look(client).await?;
+        life.check(client).await?;
         let asked = Instant::now();
         match client.request(LeaseKeepalive { lease_id }).await {
             Some(Ok(_)) if life.has_ended => {
@@ -182,7 +182,7 @@ async fn run(
     let mut ended = 0;
     for (mut client, lives) in all {
         for mut life in lives {
-            life.look(&mut client).await?;
+            life.check(&mut client).await?;
             if life.has_begun && !life.has_ended {
                 return Err(format!("{} does not end", life.name));
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_api::cluster::Faculty;
+use aspen_api::cluster::HealthCheck;
 use net_sim::SimRng;
 use tokio::time::Instant;
 
@@ -209,7 +209,7 @@ impl<'w> Nemesis<'w> {
     /// Starts most of what is off, so that the cluster has a majority more often than not.
     async fn revive(&mut self) -> Result<(), String> {
         for n in self.world.hosts() {
-            let is_off = self.world.node(n).is_none_or(|node| !node.can(Faculty::Alive));
+            let is_off = self.world.node(n).is_none_or(|node| !node.can(HealthCheck::Alive));
             if is_off && self.rng.chance(800_000) {
                 self.world.crash(n);
                 self.world.start(n).await?;

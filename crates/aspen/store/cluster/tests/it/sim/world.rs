@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::cluster::Faculty;
+use aspen_api::cluster::HealthCheck;
 use aspen_api::kv::Order;
 use aspen_api::{ApiError, MemberId};
 use aspen_cluster::log::WriterDrive;
@@ -282,7 +282,7 @@ impl World {
             self.with(n, |machine| machine.disk.inner().clear_faults());
             self.clear_disk(n);
             self.stall(n, Duration::ZERO);
-            if self.node(n).is_none_or(|node| !node.can(Faculty::Alive)) {
+            if self.node(n).is_none_or(|node| !node.can(HealthCheck::Alive)) {
                 self.crash(n);
                 self.start(n).await?;
             }

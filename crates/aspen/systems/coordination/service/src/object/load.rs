@@ -8,7 +8,7 @@ use net_types::lock;
 
 use super::{Loaded, Object, damaged};
 use crate::machine::Machine;
-use crate::record::{Answers, asked, read};
+use crate::record::{Replies, asked, read};
 
 /// First byte of the names of rows that are not loaded.
 const PAYLOADS: u8 = 0x80;
@@ -79,15 +79,15 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         match since {
             // A client that has seen no revision yet may have asked at any time.
             Some(Revision(0)) => {
-                self.look_back(Revision(before.0.saturating_sub(LOOK_BACK)), before).await
+                self.load_replies(Revision(before.0.saturating_sub(LOOK_BACK)), before).await
             }
-            Some(since) => self.look_back(since, before).await,
+            Some(since) => self.load_replies(since, before).await,
             None => Ok(()),
         }
     }
 
     /// Reads the answers of the transactions between two revisions.
-    async fn look_back(&self, since: Revision, before: Revision) -> Result<(), ApiError> {
+    async fn load_replies(&self, since: Revision, before: Revision) -> Result<(), ApiError> {
         let mut next = Some(ReadChanges::since(&self.key, Revision(since.0 + 1)));
         while let Some(changes) = next {
             let page = match self.executor.store.changes(changes.clone()).await {
@@ -103,7 +103,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         Ok(())
     }
 
-    fn note(&self, answers: Answers<M>, revision: Revision) {
+    fn note(&self, answers: Replies<M>, revision: Revision) {
         let mut known = lock(&self.executor.answers);
         answers.into_iter().for_each(|(asked, answer)| known.note(asked, answer, revision));
     }

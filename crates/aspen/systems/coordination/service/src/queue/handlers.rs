@@ -6,11 +6,11 @@ use std::time::Duration;
 use aspen_api::codec::Wire;
 use aspen_api::kv::{BatchRead, Consistency};
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, RequestId};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, RequestId, invalid};
 use bytes::Bytes;
 
 use super::item::{ItemState, Row};
-use super::machine::{QueueAnswer, QueueOperation};
+use super::machine::{QueueOperation, QueueReply};
 use super::receipt::{Receipt, Secret};
 use super::requests::{
     Delivered, ItemsMoved, QueueAck, QueueAcknowledged, QueueCreate, QueueCreated, QueueDelete,
@@ -31,10 +31,6 @@ type Queues<S> = Arc<Executor<S, Queue>>;
 /// Time for which a request waits until the rows of removed items are deleted. The deletion continues after it.
 const CLEAN_UP: Duration = Duration::from_secs(10);
 
-fn invalid(text: String) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
-}
-
 /// `INVALID_REQUEST` unless `value` is from `least` to `most`.
 fn check(what: &str, value: u64, least: u64, most: u64) -> Result<(), ApiError> {
     match (least..=most).contains(&value) {
@@ -54,16 +50,16 @@ fn check_life(ttl_ms: Option<u64>, delay_ms: u64) -> Result<(), ApiError> {
 }
 
 /// The error in an answer that is not the expected one.
-fn refusal(answer: &QueueAnswer) -> ApiError {
+fn refusal(answer: &QueueReply) -> ApiError {
     match answer {
-        QueueAnswer::Full {} => {
+        QueueReply::Full {} => {
             let text = format!(
                 "the queue is full: it holds {MAX_QUEUE_ITEMS} items or deduplication ids; consume items, or \
                  purge the dead letters"
             );
             ApiError::new(ErrorCode::Conflict, text)
         }
-        QueueAnswer::TooLarge {} => {
+        QueueReply::TooLarge {} => {
             let text = "the items are too large to acknowledge them together; use several requests";
             ApiError::new(ErrorCode::TooLarge, text)
         }
@@ -79,7 +75,7 @@ async fn succeeds<S: KeyValueStore + Clone>(
     operation: QueueOperation,
 ) -> Result<bool, ApiError> {
     match queues.run(name, id, operation, 0).await? {
-        QueueAnswer::Done { is_success } => Ok(is_success),
+        QueueReply::Done { is_success } => Ok(is_success),
         other => Err(refusal(&other)),
     }
 }
@@ -92,7 +88,7 @@ async fn step<S: KeyValueStore + Clone>(
     operation: QueueOperation,
 ) -> Result<(u64, u64), ApiError> {
     match queues.run(name, id, operation, 0).await? {
-        QueueAnswer::Step { count, left } => Ok((count, left)),
+        QueueReply::Step { count, left } => Ok((count, left)),
         other => Err(refusal(&other)),
     }
 }
@@ -192,7 +188,7 @@ pub(crate) async fn enqueue<S: KeyValueStore + Clone>(
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
     match queues.run(&name, caller.request_id, QueueOperation::Enqueue(items), 0).await? {
-        QueueAnswer::Enqueued { items } => Ok(QueueEnqueued { items }),
+        QueueReply::Enqueued { items } => Ok(QueueEnqueued { items }),
         other => Err(refusal(&other)),
     }
 }
@@ -210,7 +206,7 @@ pub(crate) async fn dequeue<S: KeyValueStore + Clone>(
     let max_items = max_items as usize;
     let operation = QueueOperation::Dequeue { consumer, max_items, timeout_ms, secret };
     let (secret, item_ids) = match queues.run(&name, caller.request_id, operation, wait_ms).await? {
-        QueueAnswer::Delivered { secret, item_ids } => (secret, item_ids),
+        QueueReply::Delivered { secret, item_ids } => (secret, item_ids),
         other => return Err(refusal(&other)),
     };
     let items = read_items(&queues.store, &name, &item_ids).await?;
@@ -234,7 +230,7 @@ pub(crate) async fn acknowledge<S: KeyValueStore + Clone>(
     check("number of receipts", receipts.len() as u64, 1, MAX_QUEUE_BATCH as u64)?;
     let acknowledge = QueueOperation::Acknowledge(receipts);
     match queues.run(&name, caller.request_id, acknowledge, 0).await? {
-        QueueAnswer::Acknowledged { were_removed } => Ok(QueueAcknowledged { were_removed }),
+        QueueReply::Acknowledged { were_removed } => Ok(QueueAcknowledged { were_removed }),
         other => Err(refusal(&other)),
     }
 }
@@ -269,7 +265,7 @@ pub(crate) async fn peek<S: KeyValueStore + Clone>(
     check("number of items", limit.into(), 1, MAX_QUEUE_BATCH as u64)?;
     let list = QueueOperation::List { part, after, limit: limit as usize };
     let (listed, is_truncated) = match queues.run(&name, None, list, 0).await? {
-        QueueAnswer::Listed { items, is_truncated } => (items, is_truncated),
+        QueueReply::Listed { items, is_truncated } => (items, is_truncated),
         other => return Err(refusal(&other)),
     };
     let item_ids: Vec<_> = listed.iter().map(|item| item.item_id).collect();
@@ -288,7 +284,7 @@ pub(crate) async fn status<S: KeyValueStore + Clone>(
     QueueStatus { name }: QueueStatus,
 ) -> Result<QueueStatusResult, ApiError> {
     match queues.run(&name, None, QueueOperation::Status, 0).await? {
-        QueueAnswer::Status { status } => Ok(status),
+        QueueReply::Status { status } => Ok(status),
         other => Err(refusal(&other)),
     }
 }

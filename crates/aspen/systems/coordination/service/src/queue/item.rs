@@ -1,4 +1,4 @@
-//! What is stored of an item, and what time does to it.
+//! An item's stored state, and how it changes with time.
 
 use aspen_api::LogTime;
 use aspen_api::{choice, numbers, record};
@@ -19,7 +19,7 @@ numbers! {
 }
 
 choice! {
-    /// Where an item is.
+    /// The delivery state of an item.
     pub enum ItemState {
         /// A consumer can have it.
         Ready {} = 1,
@@ -48,7 +48,7 @@ choice! {
 record! {
     /// An item without its payload.
     pub struct ItemInfo {
-        /// Where it is.
+        /// Its delivery state.
         pub state: ItemState,
         /// How often it was delivered.
         pub attempts: u32,

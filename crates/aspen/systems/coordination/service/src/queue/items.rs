@@ -28,7 +28,7 @@ struct Group {
     items: BTreeSet<u64>,
     /// After a change of leader these may be several, until time has done to the old ones what is due.
     in_flight: usize,
-    /// The item that is among those that consumers get.
+    /// The item that consumers can get next.
     next: Option<u64>,
 }
 

@@ -24,7 +24,7 @@ const MARGIN_MS: u64 = 60_000;
 
 choice! {
     /// What an operation came to.
-    pub enum QueueAnswer {
+    pub enum QueueReply {
         /// It was carried out, or was without effect.
         Done {
             /// Which of both.
@@ -112,8 +112,8 @@ pub(crate) enum QueueOperation {
 }
 
 impl Queue {
-    fn carry_out(&mut self, operation: &QueueOperation, now_ms: LogTime) -> QueueAnswer {
-        let done = |is_success| QueueAnswer::Done { is_success };
+    fn carry_out(&mut self, operation: &QueueOperation, now_ms: LogTime) -> QueueReply {
+        let done = |is_success| QueueReply::Done { is_success };
         match operation {
             QueueOperation::Create(settings) => {
                 let is_new = self.state.settings.is_none();
@@ -126,7 +126,7 @@ impl Queue {
                 let deadline_ms = now_ms.plus_ms(timeout_ms);
                 let state = ItemState::InFlight { consumer: consumer.clone(), deadline_ms };
                 let item_ids = self.deliver(*max_items, secret, &state);
-                QueueAnswer::Delivered { secret: secret.clone(), item_ids }
+                QueueReply::Delivered { secret: secret.clone(), item_ids }
             }
             QueueOperation::Acknowledge(receipts) => self.acknowledge(receipts),
             QueueOperation::GiveBack { receipt, verdict, delay_ms, error } => {
@@ -136,14 +136,14 @@ impl Queue {
                 done(self.extend(receipt, *timeout_ms, now_ms))
             }
             QueueOperation::List { part, after, limit } => self.list(*part, *after, *limit),
-            QueueOperation::Status => QueueAnswer::Status { status: self.status() },
+            QueueOperation::Status => QueueReply::Status { status: self.status() },
             QueueOperation::RedriveOne(id) => done(self.redrive(*id, now_ms)),
             QueueOperation::MoveDead { is_removal } => self.move_dead(*is_removal, now_ms),
             QueueOperation::Purge => self.purge(),
             QueueOperation::Delete => self.delete(),
             QueueOperation::Clean => {
                 let count = self.clean(MAX_ROWS);
-                QueueAnswer::Step { count, left: self.unclean.len() as u64 }
+                QueueReply::Step { count, left: self.unclean.len() as u64 }
             }
         }
     }
@@ -153,7 +153,7 @@ impl Machine for Queue {
     const TABLE: Objects = QUEUES;
     const HAS_ROWS: bool = true;
     type Operation = QueueOperation;
-    type Answer = QueueAnswer;
+    type Reply = QueueReply;
 
     fn decode(state: Bytes, _: &Item) -> Result<Self, DecodeError> {
         Ok(Self { state: QueueState::from_bytes(state)?, ..Self::default() })
@@ -163,7 +163,7 @@ impl Machine for Queue {
         (self.state != QueueState::default()).then(|| self.state.to_bytes())
     }
 
-    /// What is left of a deleted queue keeps its rows from coming back.
+    /// The tombstone of a deleted queue keeps its rows from coming back.
     fn lives_ms(&self, _: LogTime) -> Option<u64> {
         let is_over = self.state.settings.is_none() && self.unclean.is_empty();
         is_over.then_some(QUEUE_DEDUPLICATION.as_millis() as u64 + MARGIN_MS)
@@ -192,7 +192,7 @@ impl Machine for Queue {
         Ok(())
     }
 
-    fn apply(&mut self, operation: &QueueOperation, moment: Moment) -> Option<QueueAnswer> {
+    fn apply(&mut self, operation: &QueueOperation, moment: Moment) -> Option<QueueReply> {
         self.advance(moment.now_ms);
         if let QueueOperation::Dequeue { .. } = operation
             && (moment.is_behind
@@ -210,8 +210,8 @@ impl Machine for Queue {
         matches!(operation, QueueOperation::Dequeue { .. })
     }
 
-    fn refuse(&self, _: &QueueOperation, _: LogTime) -> QueueAnswer {
-        QueueAnswer::Delivered { secret: Secret::NONE, item_ids: Vec::new() }
+    fn refuse(&self, _: &QueueOperation, _: LogTime) -> QueueReply {
+        QueueReply::Delivered { secret: Secret::NONE, item_ids: Vec::new() }
     }
 
     fn take_changes(&mut self) -> Vec<RowChange> {

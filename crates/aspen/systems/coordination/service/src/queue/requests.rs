@@ -73,7 +73,7 @@ record! {
         pub item_id: u64,
         /// Its state, attempts and times.
         pub info: ItemInfo,
-        /// What was enqueued.
+        /// The enqueued bytes.
         pub payload: Bytes [MAX_VALUE_BYTES],
     }
 
@@ -87,7 +87,7 @@ record! {
 
     /// The answer to [`QueueCreate`].
     pub struct QueueCreated {
-        /// Whether there was no such queue. One that exists keeps its settings.
+        /// Whether there was no such queue. An existing queue keeps its settings.
         pub was_created: bool,
     }
 

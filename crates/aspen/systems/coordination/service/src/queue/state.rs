@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::item::{DeadReason, ItemInfo, ItemState, Listed, Row};
 use super::items::Items;
-use super::machine::QueueAnswer;
+use super::machine::QueueReply;
 use super::receipt::{Receipt, Secret};
 use super::recent::{Recent, Seen};
 use super::requests::{Enqueued, NewItem, QueuePart, QueueSettings, QueueStatusResult, Verdict};
@@ -130,15 +130,15 @@ impl Queue {
         count as u64
     }
 
-    pub(super) fn enqueue(&mut self, items: &[NewItem], now_ms: LogTime) -> QueueAnswer {
+    pub(super) fn enqueue(&mut self, items: &[NewItem], now_ms: LogTime) -> QueueReply {
         let stored = self.items.len() + self.unclean.len() + items.len();
         let known = self.recent.len() + items.len();
         if stored > MAX_QUEUE_ITEMS || known > MAX_QUEUE_DEDUPLICATION_IDS {
-            return QueueAnswer::Full {};
+            return QueueReply::Full {};
         }
         let queue_ttl_ms = self.state.settings.get_or_insert_default().ttl_ms;
         let added = items.iter().map(|item| self.add(item, queue_ttl_ms, now_ms));
-        QueueAnswer::Enqueued { items: added.collect() }
+        QueueReply::Enqueued { items: added.collect() }
     }
 
     pub(super) fn add(
@@ -211,11 +211,11 @@ impl Queue {
         }
     }
 
-    pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> QueueAnswer {
+    pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> QueueReply {
         let rows = receipts.iter().filter_map(|receipt| self.items.rows().get(&receipt.item_id));
         let bytes: usize = rows.map(|row| row.payload_bytes as usize).sum();
         if bytes > MAX_FREED && receipts.len() > 1 {
-            return QueueAnswer::TooLarge {};
+            return QueueReply::TooLarge {};
         }
         let removed = receipts.iter().map(|receipt| {
             let Some(row) = self.take_delivered(receipt) else { return false };
@@ -223,7 +223,7 @@ impl Queue {
             self.state.acknowledged += 1;
             true
         });
-        QueueAnswer::Acknowledged { were_removed: removed.collect() }
+        QueueReply::Acknowledged { were_removed: removed.collect() }
     }
 
     pub(super) fn give_back(
@@ -258,7 +258,7 @@ impl Queue {
         true
     }
 
-    pub(super) fn list(&self, part: QueuePart, after: u64, limit: usize) -> QueueAnswer {
+    pub(super) fn list(&self, part: QueuePart, after: u64, limit: usize) -> QueueReply {
         let behind = after.saturating_add(1)..;
         let rows = self.items.rows();
         let ids: Box<dyn Iterator<Item = u64>> = match part {
@@ -273,11 +273,11 @@ impl Queue {
         for (item_id, row) in ids.filter_map(|id| Some((id, rows.get(&id)?))) {
             bytes += row.payload_bytes as usize;
             if items.len() == limit || (bytes > MAX_QUEUE_BATCH_BYTES && !items.is_empty()) {
-                return QueueAnswer::Listed { items, is_truncated: true };
+                return QueueReply::Listed { items, is_truncated: true };
             }
             items.push(Listed { item_id, info: row.info.clone() });
         }
-        QueueAnswer::Listed { items, is_truncated: false }
+        QueueReply::Listed { items, is_truncated: false }
     }
 
     pub(super) fn status(&self) -> QueueStatusResult {
@@ -306,7 +306,7 @@ impl Queue {
         true
     }
 
-    pub(super) fn move_dead(&mut self, is_removal: bool, now_ms: LogTime) -> QueueAnswer {
+    pub(super) fn move_dead(&mut self, is_removal: bool, now_ms: LogTime) -> QueueReply {
         let mut count = 0;
         while self.has_room(2)
             && let Some(id) = self.items.dead().first().copied()
@@ -322,27 +322,27 @@ impl Queue {
             }
             count += 1;
         }
-        QueueAnswer::Step { count, left: self.items.dead().len() as u64 }
+        QueueReply::Step { count, left: self.items.dead().len() as u64 }
     }
 
     /// Drops all items at once. Their rows are deleted later.
-    pub(super) fn purge(&mut self) -> QueueAnswer {
+    pub(super) fn purge(&mut self) -> QueueReply {
         let items = std::mem::take(&mut self.items);
         let gone = items.rows().iter().map(|(id, row)| (*id, row.payload_bytes as usize));
         self.unclean.extend(gone);
         self.recent = Recent::default();
         self.state.first_id = self.state.next_id;
-        QueueAnswer::Step { count: items.len() as u64, left: self.unclean.len() as u64 }
+        QueueReply::Step { count: items.len() as u64, left: self.unclean.len() as u64 }
     }
 
-    pub(super) fn delete(&mut self) -> QueueAnswer {
+    pub(super) fn delete(&mut self) -> QueueReply {
         let is_success = self.state.settings.is_some();
         if is_success {
             self.purge();
             let (next_id, first_id) = (self.state.next_id, self.state.first_id);
             self.state = QueueState { next_id, first_id, ..QueueState::default() };
         }
-        QueueAnswer::Done { is_success }
+        QueueReply::Done { is_success }
     }
 }
 

@@ -7,8 +7,8 @@ use aspen_api::kv::{
     TransactionOutcome, WriteOperation,
 };
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision, record};
-use aspen_table::{AnyStore, Row, Table, Transactor, Txn};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision, invalid, record};
+use aspen_table::{AnyStore, Column, Row, Table, Transactor, Txn};
 
 use super::requests::{
     Health, InstanceInfo, ServiceDeregister, ServiceDeregistered, ServiceDiscover,
@@ -23,20 +23,24 @@ use crate::limits::{
 /// The name of a service, and the id of one of its instances.
 type Id = (Key, Key);
 
-pub(crate) const INSTANCES: Table<Id, Stored> = Table::new("service_instances", "__service:{}:{}");
+pub(crate) const INSTANCES: Table<Id, Stored> =
+    Table::<Id, Stored>::new("service_instances", "__service:{}:{}").columns(&[
+        Column::text("service", |(service, _), _| service.to_string()),
+        Column::text("instance_id", |(_, id), _| id.to_string()),
+        Column::text("address", |_, row| row.info.address.clone()),
+        Column::text("version", |_, row| row.info.version.clone()),
+        Column::text("health", |_, row| row.info.health.name().into()),
+        Column::number("weight", |_, row| row.info.weight.into()),
+    ]);
 
 record! {
-    /// What is stored of an instance.
+    /// An instance's stored state.
     pub struct Stored {
         /// What it tells others.
         pub info: InstanceInfo,
         /// Time for which a heartbeat keeps it.
         pub ttl_ms: u64,
     }
-}
-
-fn invalid(text: String) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 fn check_name(service: &Key) -> Result<(), ApiError> {

@@ -10,7 +10,7 @@ use crate::limits::{
 };
 
 numbers! {
-    /// How an instance is.
+    /// The health of an instance.
     pub enum Health {
         /// It can serve.
         Healthy = 1 as "healthy",
@@ -48,7 +48,7 @@ record! {
         pub weight: u32,
         /// Further names and values.
         pub metadata: Vec<MetadataPair> [MAX_SERVICE_LABELS],
-        /// How it is.
+        /// Its health.
         pub health: Health,
     }
 

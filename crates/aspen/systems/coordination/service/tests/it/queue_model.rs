@@ -56,7 +56,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Place {
+enum ItemStage {
     Ready,
     Delayed(u64),
     /// The receipt and the deadline.
@@ -66,7 +66,7 @@ enum Place {
 
 #[derive(Clone, Debug)]
 struct Known {
-    place: Place,
+    place: ItemStage,
     group: u8,
     attempts: u32,
     enqueued: u64,
@@ -84,7 +84,7 @@ struct Model {
 impl Known {
     fn give_back(&mut self, now: u64) {
         let is_dead = self.expires <= now || self.attempts >= MAX_ATTEMPTS;
-        self.place = if is_dead { Place::Dead } else { Place::Ready };
+        self.place = if is_dead { ItemStage::Dead } else { ItemStage::Ready };
     }
 }
 
@@ -94,12 +94,13 @@ impl Model {
         let now = self.now;
         for item in self.items.values_mut() {
             match item.place {
-                Place::InFlight(_, deadline) if deadline <= now => item.give_back(deadline),
-                Place::Delayed(until) if until <= now => item.place = Place::Ready,
+                ItemStage::InFlight(_, deadline) if deadline <= now => item.give_back(deadline),
+                ItemStage::Delayed(until) if until <= now => item.place = ItemStage::Ready,
                 _ => {}
             }
         }
-        let is_in_queue = |item: &Known| matches!(item.place, Place::Ready | Place::Delayed(_));
+        let is_in_queue =
+            |item: &Known| matches!(item.place, ItemStage::Ready | ItemStage::Delayed(_));
         self.items.retain(|_, item| !is_in_queue(item) || item.expires > now);
     }
 
@@ -107,18 +108,19 @@ impl Model {
     fn next(&self) -> Option<u64> {
         let is_next = |id: u64, item: &Known| {
             let mut group = self.items.iter().filter(|(_, other)| {
-                item.group != 0 && other.group == item.group && other.place != Place::Dead
+                item.group != 0 && other.group == item.group && other.place != ItemStage::Dead
             });
-            let stands_back = group
-                .any(|(other, known)| *other < id || matches!(known.place, Place::InFlight(..)));
-            item.place == Place::Ready && !stands_back
+            let stands_back = group.any(|(other, known)| {
+                *other < id || matches!(known.place, ItemStage::InFlight(..))
+            });
+            item.place == ItemStage::Ready && !stands_back
         };
         self.items.iter().find(|(id, item)| is_next(**id, item)).map(|(id, _)| *id)
     }
 
     fn held(&mut self, taken: &Delivered) -> Option<&mut Known> {
         let item = self.items.get_mut(&taken.item.item_id)?;
-        matches!(&item.place, Place::InFlight(receipt, _) if *receipt == taken.receipt)
+        matches!(&item.place, ItemStage::InFlight(receipt, _) if *receipt == taken.receipt)
             .then_some(item)
     }
 
@@ -127,7 +129,7 @@ impl Model {
             assert_eq!(Some(taken.item.item_id), self.next());
             let (id, deadline) = (taken.item.item_id, self.now + VISIBILITY_MS);
             let item = self.items.get_mut(&id).unwrap();
-            item.place = Place::InFlight(taken.receipt.clone(), deadline);
+            item.place = ItemStage::InFlight(taken.receipt.clone(), deadline);
             item.attempts += 1;
             assert_eq!(taken.item.info.attempts, item.attempts);
             assert_eq!(taken.item.payload, id.to_string());
@@ -137,10 +139,10 @@ impl Model {
 
     fn redrive(&mut self) -> u64 {
         let now = self.now;
-        let dead = self.items.values_mut().filter(|item| item.place == Place::Dead);
+        let dead = self.items.values_mut().filter(|item| item.place == ItemStage::Dead);
         dead.map(|item| {
             item.expires = item.expires.saturating_add(now - item.enqueued);
-            (item.place, item.attempts, item.enqueued) = (Place::Ready, 0, now);
+            (item.place, item.attempts, item.enqueued) = (ItemStage::Ready, 0, now);
         })
         .count() as u64
     }
@@ -175,8 +177,11 @@ impl Run {
                 let enqueue = QueueEnqueue { name: name("mail"), items: vec![item] };
                 assert_eq!(self.ask(enqueue).await.items[0].item_id, id);
                 self.model.enqueued += 1;
-                let place =
-                    if delay_s > 0 { Place::Delayed(now + delay_s * 1_000) } else { Place::Ready };
+                let place = if delay_s > 0 {
+                    ItemStage::Delayed(now + delay_s * 1_000)
+                } else {
+                    ItemStage::Ready
+                };
                 let expires = ttl_ms.map_or(u64::MAX, |ttl_ms| now + ttl_ms);
                 self.model
                     .items
@@ -206,7 +211,7 @@ impl Run {
                 let item = self.model.held(&taken);
                 assert_eq!(is_success, item.is_some());
                 if let Some(item) = item {
-                    item.place = Place::InFlight(taken.receipt.clone(), now + 9_000);
+                    item.place = ItemStage::InFlight(taken.receipt.clone(), now + 9_000);
                 }
             }
             Step::Redrive => {
@@ -233,9 +238,9 @@ impl Run {
         item.attempts -= u32::from(verdict == Verdict::Release);
         item.give_back(now);
         if verdict == Verdict::Reject {
-            item.place = Place::Dead;
-        } else if item.place == Place::Ready && delay_ms > 0 {
-            item.place = Place::Delayed(now + delay_ms);
+            item.place = ItemStage::Dead;
+        } else if item.place == ItemStage::Ready && delay_ms > 0 {
+            item.place = ItemStage::Delayed(now + delay_ms);
         }
     }
 
@@ -256,9 +261,9 @@ impl Run {
         }
         let known = self.model.items.iter().map(|(id, item)| {
             let place = match &item.place {
-                Place::Ready => 0,
-                Place::Delayed(at) | Place::InFlight(_, at) => *at,
-                Place::Dead => 1,
+                ItemStage::Ready => 0,
+                ItemStage::Delayed(at) | ItemStage::InFlight(_, at) => *at,
+                ItemStage::Dead => 1,
             };
             (*id, (place, item.attempts))
         });

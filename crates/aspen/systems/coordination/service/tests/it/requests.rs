@@ -28,11 +28,12 @@ use aspen_coordination::semaphore::{
     SemaphoreAcquire, SemaphoreRelease, SemaphoreRenew, SemaphoreStatus,
 };
 use aspen_coordination::sequence::{SequenceCurrent, SequenceNext, SequenceReserve};
+use data_encoding::HEXLOWER;
 
 use crate::node::Node;
 
 fn line<R: Request>(request: &R) -> String {
-    let hex: String = request.to_bytes().iter().map(|b| format!("{b:02x}")).collect();
+    let hex = HEXLOWER.encode(&request.to_bytes());
     format!("{} {} {hex}", R::NUMBER, R::NAME)
 }
 

@@ -14,7 +14,7 @@ use crate::node::{Node, name};
 use crate::queue::dequeue;
 use crate::registry::register;
 
-fn look(node: &Node) -> Survey {
+fn scan_all(node: &Node) -> Survey {
     let scan = |scan: &_| match pin!(node.store.scan(Clone::clone(scan)))
         .poll(&mut Context::from_waker(Waker::noop()))
     {
@@ -36,7 +36,7 @@ async fn enqueue(node: &Node, queue: &str, count: usize) {
 #[tokio::test(start_paused = true)]
 async fn it_counts_what_is_held_and_what_each_queue_has() {
     let node = Node::start();
-    assert_eq!(look(&node), Survey::default());
+    assert_eq!(scan_all(&node), Survey::default());
     for lock in ["a", "b", "c"] {
         let (holder, note) = ("me".to_owned(), String::new());
         let (ttl_ms, timeout_ms) = (if lock == "c" { 5 } else { 60_000 }, 0);
@@ -62,7 +62,7 @@ async fn it_counts_what_is_held_and_what_each_queue_has() {
     let (verdict, delay_ms) = (Verdict::Reject, 0);
     node.ask(QueueNack { name: name("mail"), receipt, verdict, delay_ms, error }).await.unwrap();
 
-    let found = look(&node);
+    let found = scan_all(&node);
     assert_eq!((found.locks, found.queues), (whole(1), whole(3)));
     let names: Vec<&Key> = found.first_queues.iter().map(|queue| &queue.name).collect();
     assert_eq!(names, [&name("mail"), &name("mail\u{1}"), &name("mail2")]);
@@ -86,7 +86,7 @@ async fn it_shows_the_first_of_many_queues_and_counts_the_others() {
     for n in 0..30 {
         enqueue(&node, &format!("q{n:02}"), 1).await;
     }
-    let found = look(&node);
+    let found = scan_all(&node);
     assert_eq!((found.queues, found.first_queues.len()), (whole(30), 20));
     assert_eq!(found.first_queues[19].name, name("q19"));
 }

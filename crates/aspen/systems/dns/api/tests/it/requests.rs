@@ -5,11 +5,12 @@ use aspen_dns::{
     DnsDeleteRecords, DnsDeleteZone, DnsGetRecords, DnsGetZone, DnsListZones, DnsResolve,
     DnsScanRecords, DnsSetRecord, DnsSetZone, RecordType,
 };
+use data_encoding::HEXLOWER;
 
 use crate::node::{Node, name};
 
 fn line<R: Request>(request: &R) -> String {
-    let hex: String = request.to_bytes().iter().map(|b| format!("{b:02x}")).collect();
+    let hex = HEXLOWER.encode(&request.to_bytes());
     format!("{} {} {hex}", R::NUMBER, R::NAME)
 }
 

@@ -6,8 +6,8 @@ use aspen_api::kv::{Transact, TransactionOperation, WriteOperation};
 use aspen_api::{Key, Revision};
 use bytes::Bytes;
 
-use super::turn::{Place, changed, created_at, keys_of, oldest};
-use crate::answer::Answers;
+use super::turn::{QueueSlot, changed, created_at, keys_of, oldest};
+use crate::answer::ResponseSender;
 use crate::kv::{key_value, put_step};
 use crate::proto::{
     Answered, CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse,
@@ -50,18 +50,18 @@ pub(crate) async fn campaign(
 ) -> Result<CampaignResponse, Status> {
     let win = async {
         let CampaignRequest { name, lease, value } = request;
-        let place = Place::join(&session, &name, lease, value.clone()).await?;
+        let slot = QueueSlot::join(&session, &name, lease, value.clone()).await?;
         let leader = LeaderKey {
             name: name.clone(),
-            key: place.key.clone(),
-            rev: signed(place.created.0),
-            lease: place.lease,
+            key: slot.key.clone(),
+            rev: signed(slot.created.0),
+            lease: slot.lease,
         };
-        if place.value != value {
+        if slot.value != value {
             set_value(&session, &leader, value).await?;
         }
-        place.come(&name).await?;
-        place.keep();
+        slot.wait_until_first(&name).await?;
+        slot.keep();
         Ok(leader)
     };
     let leader = win.await.map_err(Status::of_coordination)?;
@@ -104,7 +104,7 @@ pub(crate) async fn leader(
 pub(crate) async fn observe(
     session: Session,
     mut requests: Messages<LeaderRequest>,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseSender>,
 ) -> Result<(), End> {
     let Some(LeaderRequest { name }) = requests.next().await? else { return Ok(()) };
     let all = keys_of(&name)?;

@@ -1,6 +1,6 @@
 //! Locks.
 
-use super::turn::Place;
+use super::turn::QueueSlot;
 use crate::kv::delete_range;
 use crate::proto::{Answered, DeleteRangeRequest, LockRequest, LockResponse, UnlockRequest};
 use crate::session::Session;
@@ -10,9 +10,9 @@ use crate::status::Status;
 pub(crate) async fn lock(session: Session, request: LockRequest) -> Result<LockResponse, Status> {
     let acquire = async {
         let LockRequest { name, lease } = &request;
-        let place = Place::join(&session, name, *lease, Default::default()).await?;
-        place.come(name).await?;
-        Ok(place.keep())
+        let slot = QueueSlot::join(&session, name, *lease, Default::default()).await?;
+        slot.wait_until_first(name).await?;
+        Ok(slot.keep())
     };
     let (key, _) = acquire.await.map_err(Status::of_coordination)?;
     Ok(LockResponse { header: session.newest_header().await, key })

@@ -23,7 +23,7 @@ const DEFAULT_TTL: u64 = 60;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A place in the queue of a name.
-pub(super) struct Place {
+pub(super) struct QueueSlot {
     session: Session,
     pub(super) key: Bytes,
     pub(super) lease: i64,
@@ -104,7 +104,7 @@ async fn deleted(session: &Session, key: &Key, mut after: Revision) -> Result<()
     }
 }
 
-impl Place {
+impl QueueSlot {
     /// Joins the queue of a name. A lease that is in the queue keeps its place.
     pub(super) async fn join(
         session: &Session,
@@ -130,28 +130,28 @@ impl Place {
         }
         let key = Bytes::from([&name, format!("/{lease:x}").as_bytes()].concat());
         let created = Revision(0);
-        let mut place = Self { session, key, lease, created, value, is_new: false, owns_lease };
-        let (key, value) = (place.key.clone(), place.value.clone());
+        let mut slot = Self { session, key, lease, created, value, is_new: false, owns_lease };
+        let (key, value) = (slot.key.clone(), slot.value.clone());
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let transaction = Transact {
             compares: vec![created_at(&key, created)?],
             then: vec![put_step(&put, None)?],
             otherwise: vec![TransactionOperation::Read { key: Key::new(key)? }],
         };
-        let done = place.session.try_ask(&transaction).await;
-        let done = done.map_err(|error| refusal(&place.session, error))?;
-        place.created = done.revision;
+        let done = slot.session.try_ask(&transaction).await;
+        let done = done.map_err(|error| refusal(&slot.session, error))?;
+        slot.created = done.revision;
         match done.outcomes.into_iter().next() {
             Some(TransactionOutcome::Read { item: Some(item) }) => {
-                (place.created, place.value) = (item.create_revision, item.value);
+                (slot.created, slot.value) = (item.create_revision, item.value);
             }
-            _ => place.is_new = true,
+            _ => slot.is_new = true,
         }
-        Ok(place)
+        Ok(slot)
     }
 
     /// Waits until this key is the oldest one of the name.
-    pub(super) async fn come(&self, name: &Bytes) -> Result<(), Status> {
+    pub(super) async fn wait_until_first(&self, name: &Bytes) -> Result<(), Status> {
         let own = Key::new(self.key.clone())?;
         loop {
             let newest = RangeRequest {
@@ -169,7 +169,7 @@ impl Place {
             }
             let Some(before) = found.kvs.into_iter().nth(1) else { return Ok(()) };
             let before = Key::new(before.key)?;
-            // Those who wait for long must not keep the memory for answers.
+            // A long wait must not hold the memory for responses.
             drop(self.session.take_room());
             tokio::select! {
                 gone = deleted(&self.session, &before, at) => gone?,
@@ -186,7 +186,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         if !self.is_new && !self.owns_lease {
             return;

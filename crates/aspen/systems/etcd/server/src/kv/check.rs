@@ -107,7 +107,7 @@ impl Writes {
         first.is_some_and(|key| end.is_none_or(|end| key < end))
     }
 
-    /// Adds a range to delete, joined with those that it reaches.
+    /// Adds a range to delete, and merges it with the ranges that it touches.
     fn delete(&mut self, mut start: Bytes, mut end: Option<Bytes>) {
         loop {
             let below = end.as_ref().map_or(Unbounded, Included);

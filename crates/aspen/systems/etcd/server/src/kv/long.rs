@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::pages::Pages;
 use super::range::Found;
-use crate::answer::{Answers, Body, stream};
+use crate::answer::{Body, ResponseSender, stream};
 use crate::limits::{ETCD_LONG_ANSWER_PATIENCE, MAX_ETCD_LONG_ANSWER_BYTES};
 use crate::proto::{KeyValue, RangeRequest, RangeResponse};
 use crate::routes::End;
@@ -103,7 +103,12 @@ impl Measured {
         })
     }
 
-    async fn send(&self, session: &Session, format: Format, answers: &Answers) -> Result<(), End> {
+    async fn send(
+        &self,
+        session: &Session,
+        format: Format,
+        answers: &ResponseSender,
+    ) -> Result<(), End> {
         let send = async |bytes: Vec<u8>| {
             let sent =
                 timeout(ETCD_LONG_ANSWER_PATIENCE, answers.send_part(Bytes::from(bytes))).await;

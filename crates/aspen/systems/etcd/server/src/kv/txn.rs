@@ -150,7 +150,7 @@ enum Chosen<'r> {
 }
 
 impl<'r> Branch<'r> {
-    /// Its operations in order, those of nested branches included.
+    /// Its operations in order, including the operations of nested branches.
     fn flatten(&self, all: &mut Vec<&'r RequestOp>) {
         for chosen in &self.operations {
             match chosen {

@@ -30,7 +30,7 @@ fn number(compare: &Compare, target: CompareTarget) -> i64 {
     named.unwrap_or(0)
 }
 
-/// Converts a comparison to those of the store. `None` if the store does not support it.
+/// Converts a comparison to the store's conditions. `None` if the store does not support it.
 pub(super) fn conditions(compare: &Compare) -> Result<Option<Vec<Condition>>, Status> {
     let (result, target) = parts(compare)?;
     let relation = match result {

@@ -3,7 +3,7 @@
 use super::ResponseHeader;
 
 enumeration! {
-    /// What is wrong with a member.
+    /// The kind of a member's alarm.
     AlarmType {
         None "NONE" = 0,
         NoSpace "NOSPACE" = 1,

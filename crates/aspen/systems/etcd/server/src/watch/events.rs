@@ -14,7 +14,7 @@ const FULL_ANSWER: usize = 1 << 20;
 
 /// The events that a client wants.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(super) struct EventFilter {
     pub(super) span: Span,
     pub(super) puts: bool,
     pub(super) deletions: bool,
@@ -23,7 +23,7 @@ pub(super) struct Wanted {
     pub(super) fragment: bool,
 }
 
-impl Wanted {
+impl EventFilter {
     fn event(&self, change: Change, before: Option<Item>) -> Option<Event> {
         let kind = if change.item.is_some() { EventType::Put } else { EventType::Delete };
         let is_wanted = match kind {

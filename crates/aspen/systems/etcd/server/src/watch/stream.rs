@@ -12,9 +12,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Interval, interval};
 
-use super::events::Wanted;
-use super::watcher::{Goal, News, Watcher};
-use crate::answer::{Answers, Gone};
+use super::events::EventFilter;
+use super::watcher::{ProgressTarget, WatchMessage, Watcher};
+use crate::answer::{Disconnected, ResponseSender};
 use crate::limits::MAX_ETCD_WATCHES;
 use crate::proto::{FilterType, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::routes::End;
@@ -38,20 +38,20 @@ struct Entry {
 
 /// A progress notice that waits for the events of every watch.
 struct Notice {
-    goal: Goal,
+    goal: ProgressTarget,
     /// Serial numbers of the watches that still have events to send.
     missing: BTreeSet<u64>,
 }
 
 struct Stream {
     session: Session,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseSender>,
     watches: BTreeMap<i64, Entry>,
     /// The tasks of the watches. They end with the stream.
     tasks: JoinSet<()>,
     serial: u64,
-    news: mpsc::Sender<(u64, News)>,
-    goal: watch::Sender<Goal>,
+    news: mpsc::Sender<(u64, WatchMessage)>,
+    goal: watch::Sender<ProgressTarget>,
     notice: Option<Notice>,
     /// Whether the client requested another notice meanwhile.
     wants_notice: bool,
@@ -63,7 +63,7 @@ struct Stream {
 pub(crate) async fn watch(
     session: Session,
     mut requests: Messages<WatchRequest>,
-    answers: Arc<Answers>,
+    answers: Arc<ResponseSender>,
 ) -> Result<(), End> {
     // With one place, a client that does not read holds back all watches of its stream.
     let (news, mut told) = mpsc::channel(1);
@@ -79,7 +79,7 @@ pub(crate) async fn watch(
         wants_notice: false,
         sent: Revision(0),
     };
-    let (mut is_open, mut looks, mut silent) = (true, interval(LOOK), 0);
+    let (mut is_open, mut polls, mut silent) = (true, interval(LOOK), 0);
     loop {
         tokio::select! {
             // A client that has no more requests may still want the events.
@@ -89,7 +89,7 @@ pub(crate) async fn watch(
             },
             Some((serial, news)) = told.recv() => stream.tell(serial, news).await?,
             Some(_) = stream.tasks.join_next() => {}
-            is_led = look(&stream.session, &mut looks), if stream.session.needs_leader => {
+            is_led = poll_leader(&stream.session, &mut polls), if stream.session.needs_leader => {
                 silent = if is_led { 0 } else { silent + 1 };
                 if silent >= LOOKS {
                     return Err(Status::NO_LEADER.into());
@@ -99,14 +99,14 @@ pub(crate) async fn watch(
     }
 }
 
-async fn look(session: &Session, looks: &mut Interval) -> bool {
-    looks.tick().await;
+async fn poll_leader(session: &Session, polls: &mut Interval) -> bool {
+    polls.tick().await;
     let answer = session.node.own.call(None, GetLeader {}).await;
     answer.is_ok_and(|answer| answer.leader.is_some())
 }
 
 impl Stream {
-    async fn send(&self, answer: WatchResponse) -> Result<(), Gone> {
+    async fn send(&self, answer: WatchResponse) -> Result<(), Disconnected> {
         self.answers.send(&answer).await
     }
 
@@ -189,7 +189,7 @@ impl Stream {
             id,
             session: self.session.clone(),
             range,
-            wanted: Wanted {
+            wanted: EventFilter {
                 span,
                 puts: !request.filters.contains(&(FilterType::NoPut as i32)),
                 deletions: !request.filters.contains(&(FilterType::NoDelete as i32)),
@@ -228,12 +228,12 @@ impl Stream {
         self.reached(entry.serial).await
     }
 
-    async fn tell(&mut self, serial: u64, news: News) -> Result<(), End> {
+    async fn tell(&mut self, serial: u64, news: WatchMessage) -> Result<(), End> {
         let known = self.watches.iter().find(|(_, entry)| entry.serial == serial);
         // A watch may have told something just before it was cancelled.
         let Some((&id, _)) = known else { return Ok(()) };
         match news {
-            News::Answers(answers) => {
+            WatchMessage::Answers(answers) => {
                 let newest = answers
                     .iter()
                     .filter_map(|answer| Some(answer.header.as_ref()?.revision))
@@ -243,17 +243,17 @@ impl Stream {
                 }
                 self.note_sent(revision(newest.unwrap_or(0))).await?;
             }
-            News::Reached(round) => {
+            WatchMessage::Reached(round) => {
                 if self.notice.as_ref().is_some_and(|notice| notice.goal.round == round) {
                     self.reached(serial).await?;
                 }
             }
-            News::End(last) => {
+            WatchMessage::End(last) => {
                 self.watches.remove(&id);
                 self.send(last).await?;
                 self.reached(serial).await?;
             }
-            News::Failed(status) => return Err(status.into()),
+            WatchMessage::Failed(status) => return Err(status.into()),
         }
         Ok(())
     }
@@ -292,7 +292,11 @@ impl Stream {
                     self.wants_notice = false;
                     let at = self.session.node.applied().await.max(self.sent);
                     let missing = self.watches.values().map(|entry| entry.serial).collect();
-                    let goal = Goal { round: self.goal.borrow().round + 1, at, is_pending: true };
+                    let goal = ProgressTarget {
+                        round: self.goal.borrow().round + 1,
+                        at,
+                        is_pending: true,
+                    };
                     self.notice = Some(Notice { goal, missing });
                     self.goal.send_replace(goal);
                 }

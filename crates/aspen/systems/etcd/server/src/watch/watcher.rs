@@ -11,7 +11,7 @@ use aspen_api::limits::{MAX_REPLACED_BYTES, MAX_WATCH_WAIT};
 use aspen_api::{ApiError, ErrorCode, KeyRange, Revision};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
-use super::events::Wanted;
+use super::events::EventFilter;
 use crate::proto::WatchResponse;
 use crate::session::{Session, signed};
 use crate::status::Status;
@@ -29,7 +29,7 @@ const LAG_PAUSE: Duration = Duration::from_millis(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A message from a watch to its stream.
-pub(super) enum News {
+pub(super) enum WatchMessage {
     /// Answers for the client.
     Answers(Vec<WatchResponse>),
     /// The client has all events up to the goal of this round.
@@ -42,7 +42,7 @@ pub(super) enum News {
 
 /// A revision for which the stream waits: each watch reports when its events up to it are sent.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Goal {
+pub(super) struct ProgressTarget {
     /// Number of the goal. Two goals can have the same revision.
     pub(super) round: u64,
     pub(super) at: Revision,
@@ -55,22 +55,22 @@ pub(super) struct Watcher {
     pub(super) id: i64,
     pub(super) session: Session,
     pub(super) range: KeyRange,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: EventFilter,
     pub(super) notifies: bool,
     /// The next revision to read.
     pub(super) next: Revision,
     /// Messages to the stream, with the serial number of the watch.
-    pub(super) news: mpsc::Sender<(u64, News)>,
+    pub(super) news: mpsc::Sender<(u64, WatchMessage)>,
     pub(super) serial: u64,
-    pub(super) goal: watch::Receiver<Goal>,
+    pub(super) goal: watch::Receiver<ProgressTarget>,
 }
 
 /// Sends a message, by the place that is reserved if there is one: the channel may have no other. Returns
 /// whether the stream is still there.
 async fn send(
-    news: &mpsc::Sender<(u64, News)>,
-    slot: &mut Option<mpsc::Permit<'_, (u64, News)>>,
-    message: (u64, News),
+    news: &mpsc::Sender<(u64, WatchMessage)>,
+    slot: &mut Option<mpsc::Permit<'_, (u64, WatchMessage)>>,
+    message: (u64, WatchMessage),
 ) -> bool {
     match slot.take() {
         Some(slot) => {
@@ -86,13 +86,13 @@ impl Watcher {
     pub(super) async fn run(mut self) {
         let (news, serial) = (self.news.clone(), self.serial);
         let (mut slot, mut failing): (Option<mpsc::Permit<'_, _>>, Option<Instant>) = (None, None);
-        // The last round that was reported, and the one that holds back events of this watch.
+        // The last round that was reported, and the round that holds back events of this watch.
         let (mut reached, mut held) = (0, None);
         loop {
             let goal = *self.goal.borrow();
             if goal.round > reached && goal.at < self.next {
                 reached = goal.round;
-                if !send(&news, &mut slot, (serial, News::Reached(reached))).await {
+                if !send(&news, &mut slot, (serial, WatchMessage::Reached(reached))).await {
                     return;
                 }
             }
@@ -129,7 +129,7 @@ impl Watcher {
             // The client may take them when it likes.
             drop(room);
             if !answers.is_empty()
-                && !send(&news, &mut slot, (serial, News::Answers(answers))).await
+                && !send(&news, &mut slot, (serial, WatchMessage::Answers(answers))).await
             {
                 return;
             }
@@ -166,8 +166,8 @@ impl Watcher {
         }
     }
 
-    /// Reads the previous values for which the page had no room: those of a single revision that deleted more
-    /// than a message of the store has. Returns the memory permits for them.
+    /// Reads the previous values for which the page had no room. That happens for a single revision that
+    /// deleted more than a message of the store has. Returns the memory permits for them.
     async fn complete(&self, page: &mut ChangesResult) -> Option<OwnedSemaphorePermit> {
         let is_missing = |(change, before): &(&Change, &Option<Item>)| {
             before.is_none() && change.item.as_ref().is_none_or(|item| item.version > 1)
@@ -206,21 +206,21 @@ impl Watcher {
     }
 
     /// Decides what to do about an error. `None` means a retry.
-    async fn judge(&self, error: ApiError, failing: &mut Option<Instant>) -> Option<News> {
+    async fn judge(&self, error: ApiError, failing: &mut Option<Instant>) -> Option<WatchMessage> {
         let canceled = WatchResponse { watch_id: self.id, canceled: true, ..Default::default() };
         match error.code {
             ErrorCode::Compacted => {
                 let header = Some(self.session.node.header(Revision(0)).await);
                 let compact_revision = oldest_kept(&error);
-                Some(News::End(WatchResponse { header, compact_revision, ..canceled }))
+                Some(WatchMessage::End(WatchResponse { header, compact_revision, ..canceled }))
             }
             ErrorCode::Unauthorized | ErrorCode::Forbidden => {
                 let header = self.session.newest_header().await;
                 let cancel_reason = self.session.refusal(error).with_code();
-                Some(News::End(WatchResponse { header, cancel_reason, ..canceled }))
+                Some(WatchMessage::End(WatchResponse { header, cancel_reason, ..canceled }))
             }
             _ if failing.get_or_insert_with(Instant::now).elapsed() > PATIENCE => {
-                Some(News::Failed(self.session.refusal(error)))
+                Some(WatchMessage::Failed(self.session.refusal(error)))
             }
             _ => {
                 tokio::time::sleep(PAUSE).await;

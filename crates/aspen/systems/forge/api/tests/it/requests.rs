@@ -3,13 +3,13 @@
 use aspen_api::codec::Wire;
 use aspen_api::{Request, RequestVisitor};
 use aspen_forge::requests::{
-    ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, GetPatchDiff, GetPatchStatus, GetRepo,
-    GetReview, IssueToken, ListRepos, ListReviews, ListTokens, NewSettings, OpenGit, OpenIssue,
-    OpenPatch, Place, RemoveRepo, RevokeTokens, Step, WhoAmI,
+    ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, FileLine, GetPatchDiff, GetPatchStatus,
+    GetRepo, GetReview, IssueToken, ListRepos, ListReviews, ListTokens, NewSettings, OpenGit,
+    OpenIssue, OpenPatch, RemoveRepo, RevokeTokens, Step, WhoAmI,
 };
 use aspen_forge::{
-    Action, Branch, Deed, Line, News, Notice, Oid, RepoName, Review, ReviewKind, SecretsFor, State,
-    Strategy,
+    Action, Branch, Line, News, Notice, Oid, RepoName, Review, ReviewAction, ReviewKind,
+    SecretsFor, State, Strategy,
 };
 use data_encoding::HEXLOWER;
 
@@ -78,7 +78,7 @@ fn records() -> Vec<String> {
     let (strategy, commit) = (Strategy::Squash, Some("c".to_owned()));
     let base = || "m".parse::<Branch>().unwrap();
     let steps = [
-        Step::Comment { text: text(), place: Some(Place { path: "p".to_owned(), line: 3 }) },
+        Step::Comment { text: text(), place: Some(FileLine { path: "p".to_owned(), line: 3 }) },
         Step::Reopen {},
         Step::Approve { commit: commit.clone(), base: Some(base()) },
         Step::Merge { strategy, commit, message: Some(text()), should_delete_branch: true },
@@ -113,7 +113,7 @@ fn records() -> Vec<String> {
         },
         Notice::Reviewed {
             actor: actor(),
-            deed: Deed::Commented,
+            deed: ReviewAction::Commented,
             review: review.summary.clone(),
             text: Some(text()),
         },

@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Reply, checked_oid, checked_size, find, missing, repo_name, visitor};
-use crate::edit::{overtaken, patiently};
+use crate::edit::{retry, too_many_conflicts};
 use crate::limits::{FORGE_RETRY_TIME, GIT_PACK_TIME, MAX_EDIT_ATTEMPTS};
-use crate::{Answer, Forge, Person, conflict, invalid, rows, too_large, unavailable};
+use crate::{ApiResult, Forge, Person, conflict, invalid, rows, too_large, unavailable};
 
 type Named = Path<(String, String, String)>;
 
@@ -44,7 +44,7 @@ impl Read for Pieces {
 }
 
 /// Passes a body on, and ends it only if it is the object.
-async fn pass(body: Body, oid: &str, pieces: mpsc::Sender<Bytes>) -> Answer<()> {
+async fn pass(body: Body, oid: &str, pieces: mpsc::Sender<Bytes>) -> ApiResult<()> {
     let (mut body, mut hash, mut bytes) = (body.into_data_stream(), Context::new(&SHA256), 0);
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(|_| invalid("the connection broke during the upload"))?;
@@ -66,18 +66,18 @@ async fn pass(body: Body, oid: &str, pieces: mpsc::Sender<Bytes>) -> Answer<()> 
 
 /// Writes the row of an object, unless its repository was removed. The repository's own row stays as it is, so
 /// uploads do not overtake each other.
-async fn record(forge: &Forge, repo: &Repo, oid: &str, data: Part) -> Answer<()> {
+async fn record(forge: &Forge, repo: &Repo, oid: &str, data: Part) -> ApiResult<()> {
     for _ in 0..MAX_EDIT_ATTEMPTS {
         let (row, txn) = forge.row(&repo.name, Instant::now() + FORGE_RETRY_TIME).await?;
         if row.repo.content_id != repo.content_id {
             return Err(conflict("the repository was removed or cleared during the upload"));
         }
         txn.set(&rows::LFS_OBJECTS, &(repo.content_id, oid.to_owned()), &data);
-        if patiently(|| txn.commit()).await? {
+        if retry(|| txn.commit()).await? {
             return Ok(());
         }
     }
-    Err(overtaken())
+    Err(too_many_conflicts())
 }
 
 async fn admit(
@@ -85,7 +85,7 @@ async fn admit(
     path: &Named,
     headers: &HeaderMap,
     role: Role,
-) -> Answer<(Repo, Person)> {
+) -> ApiResult<(Repo, Person)> {
     let Path((team, name, oid)) = path;
     let (person, name) = (visitor(forge, headers).await?, repo_name(team, name)?);
     person.ensure(role, &name)?;

@@ -4,7 +4,7 @@
 
 use aspen_api::ApiError;
 use aspen_forge::Oid;
-use aspen_forge_server::{Answer, Diff, FileDiff, Git, Hunk, Preview};
+use aspen_forge_server::{ApiResult, Diff, FileDiff, Git, Hunk, Preview};
 use maud::{Markup, html};
 use net_console::Number;
 
@@ -34,7 +34,12 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    pub(crate) async fn read(visit: &Visit, git: &Git, old: Option<Oid>, new: Oid) -> Answer<Self> {
+    pub(crate) async fn read(
+        visit: &Visit,
+        git: &Git,
+        old: Option<Oid>,
+        new: Oid,
+    ) -> ApiResult<Self> {
         let paths = ["file", "from"].map(|name| visit.query.bytes(name));
         let paths = paths.iter().flatten().map(Vec::as_slice).filter(|path| is_plain_path(path));
         let paths: Vec<_> = paths.collect();
@@ -43,7 +48,7 @@ impl Changes {
     }
 
     /// What the merge of a patch with this head changes.
-    pub(crate) async fn of_merge(visit: &Visit, preview: &Preview, head: Oid) -> Answer<Self> {
+    pub(crate) async fn of_merge(visit: &Visit, preview: &Preview, head: Oid) -> ApiResult<Self> {
         let changes = Self::read(visit, &preview.git, Some(preview.onto), preview.result).await?;
         Ok(if preview.is_computed() {
             Self { new: head, is_preview: true, ..changes }

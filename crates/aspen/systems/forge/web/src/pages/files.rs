@@ -1,6 +1,6 @@
 //! Folders and files at a revision, and the first page of a repository.
 
-use aspen_forge_server::{Answer, Git};
+use aspen_forge_server::{ApiResult, Git};
 use axum::response::Response;
 use maud::{Markup, html};
 use net_console::{Number, size};
@@ -12,11 +12,11 @@ use crate::limits::{
     FOLDER_ENTRIES_PER_PAGE, MAX_MARKDOWN_BYTES, MAX_SHOWN_FILE_BYTES, MAX_SHOWN_LINES,
 };
 use crate::markdown::{Markdown, Style};
-use crate::read::{self, Commit, Entry, Kind, Log, Place, Start};
+use crate::read::{self, Commit, Entry, Kind, Location, Log, Start};
 use crate::text::{count, shell_word, visible, visible_lines, when};
 use crate::visit::Visit;
 
-pub(crate) async fn show(mut visit: Visit, words: &[&str]) -> Answer<Response> {
+pub(crate) async fn show(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
     let Some(place) = read::place(&open, words).await? else { return visit.render(empty).await };
     let entry = read::entry(&open.git, &place).await?;
@@ -51,7 +51,7 @@ pub(crate) fn empty(visit: &Visit) -> Markup {
 }
 
 /// The revision, and a link to each folder of the path.
-pub(crate) fn location(visit: &Visit, place: &Place, actions: Markup) -> Markup {
+pub(crate) fn location(visit: &Visit, place: &Location, actions: Markup) -> Markup {
     let link = |end: usize| visit.links.at("tree", &place.revision, &place.path[..end]);
     let names = place.path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
     let ends = names.scan(0, |start, name| {
@@ -77,12 +77,12 @@ pub(crate) fn location(visit: &Visit, place: &Place, actions: Markup) -> Markup 
     }
 }
 
-fn history_button(visit: &Visit, place: &Place) -> Markup {
+fn history_button(visit: &Visit, place: &Location) -> Markup {
     html! { a.button href=(visit.links.at("history", &place.revision, &place.path)) { "History" } }
 }
 
 struct Folder {
-    place: Place,
+    place: Location,
     entries: Vec<Entry>,
     is_cut: bool,
     /// Only for the top folder: the newest commit of another path would need a search of the history.
@@ -90,7 +90,7 @@ struct Folder {
     readme: Option<(Vec<u8>, Start)>,
 }
 
-async fn folder(visit: Visit, git: &Git, place: Place, entry: &Entry) -> Answer<Response> {
+async fn folder(visit: Visit, git: &Git, place: Location, entry: &Entry) -> ApiResult<Response> {
     let newest = async {
         match place.path.is_empty() {
             true => Ok(read::log(git, Log::of(place.commit, 1)).await?.0.pop()),
@@ -179,7 +179,7 @@ fn row(folder: &str, entry: &Entry) -> Markup {
     html! { li class=(class) { a href=(link) { (visible(&entry.name)) } small { (note) } } }
 }
 
-fn file(visit: &Visit, place: &Place, entry: &Entry, content: &Start) -> Markup {
+fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Markup {
     let (links, text) = (&visit.links, String::from_utf8_lossy(&content.bytes));
     let raw = links.at("raw", &place.revision, &place.path);
     let is_text = entry.kind == Kind::File && !read::is_binary(&content.bytes);

@@ -1,7 +1,7 @@
 //! The history of a revision or a path, and one commit.
 
 use aspen_forge::Oid;
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use axum::response::Response;
 use maud::{Markup, html};
 
@@ -13,7 +13,7 @@ use crate::read::{self, Commit, Details, Log};
 use crate::text::{visible_lines, when};
 use crate::visit::{Visit, not_found};
 
-pub(crate) async fn list(mut visit: Visit, words: &[&str]) -> Answer<Response> {
+pub(crate) async fn list(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
     let Some(place) = read::place(&open, words).await? else { return visit.render(empty).await };
     let skip = visit.query.skip();
@@ -58,7 +58,7 @@ pub(crate) fn id(visit: &Visit, id: Oid) -> Markup {
     html! { a.id href=(visit.links.commit(id)) { (format!("{id:.8}")) } }
 }
 
-pub(crate) async fn commit(mut visit: Visit, word: &str) -> Answer<Response> {
+pub(crate) async fn commit(mut visit: Visit, word: &str) -> ApiResult<Response> {
     let open = visit.open().await?;
     let place = read::place(&open, &[word]).await?.filter(|place| place.path.is_empty());
     let id = place.ok_or_else(|| not_found("there is no such commit"))?.commit;

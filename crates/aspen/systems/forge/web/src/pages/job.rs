@@ -11,7 +11,7 @@ use std::sync::Arc;
 use aspen_ci::RunJob;
 use aspen_ci::limits::MAX_RUN_WAIT_MS;
 use aspen_ci::requests::{ReadArtifact, ReadRunLog, RunLog};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
@@ -33,7 +33,7 @@ use crate::visit::{Pages, Visit, not_found};
 /// connection open.
 const GAP: &str = "<!---->";
 
-async fn find(visit: &Visit, number: u64, word: &str) -> Answer<RunJob> {
+async fn find(visit: &Visit, number: u64, word: &str) -> ApiResult<RunJob> {
     let (jobs, name) = (runs::read(visit, number).await?.jobs, url::decode(word));
     let job = jobs.into_iter().find(|job| job.name.as_bytes() == name);
     job.ok_or_else(|| not_found(format!("run {number} has no such job")))
@@ -48,14 +48,14 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(visit: &Visit, number: u64, job: &RunJob, wait_ms: u64) -> Answer<Self> {
+    fn new(visit: &Visit, number: u64, job: &RunJob, wait_ms: u64) -> ApiResult<Self> {
         let (repo, job) = (visit.repo.name.clone(), job.name.clone());
         let request = ReadRunLog { repo, number, job, from: 0, wait_ms };
         Ok(Self { pages: visit.pages.clone(), request, bytes: 0, _turn: visit.pages.log_turn()? })
     }
 
     /// The next piece, and whether bytes before it were dropped.
-    async fn next(&mut self) -> Answer<(RunLog, bool)> {
+    async fn next(&mut self) -> ApiResult<(RunLog, bool)> {
         let log = self.pages.forge.site.others.ask(&self.request).await?;
         let has_gap = log.from > self.request.from;
         self.request.from = log.from + log.bytes.len() as u64;
@@ -64,7 +64,7 @@ impl Reader {
     }
 }
 
-pub(crate) async fn log(visit: Visit, number: u64, word: &str) -> Answer<Response> {
+pub(crate) async fn log(visit: Visit, number: u64, word: &str) -> ApiResult<Response> {
     let job = find(&visit, number, word).await?;
     let reader = Reader::new(&visit, number, &job, MAX_RUN_WAIT_MS)?;
     let main = html! {
@@ -112,7 +112,7 @@ async fn advance(
     reader: &mut Reader,
     mut terminal: Terminal,
     deadline: Instant,
-) -> Answer<(String, Next)> {
+) -> ApiResult<(String, Next)> {
     let (log, has_gap) = reader.next().await?;
     let footer = if log.is_complete {
         let note = match reader.bytes {
@@ -138,18 +138,18 @@ async fn advance(
 }
 
 /// What a job has written so far, as it wrote it.
-pub(crate) async fn text(visit: Visit, number: u64, word: &str) -> Answer<Response> {
+pub(crate) async fn text(visit: Visit, number: u64, word: &str) -> ApiResult<Response> {
     let job = find(&visit, number, word).await?;
     let pieces =
         stream::try_unfold(Reader::new(&visit, number, &job, 0)?, |mut reader| async move {
             let is_full = reader.bytes >= MAX_SHOWN_LOG_BYTES;
             let bytes = reader.next().await?.0.bytes;
-            Answer::Ok((!is_full && !bytes.is_empty()).then_some((bytes, reader)))
+            ApiResult::Ok((!is_full && !bytes.is_empty()).then_some((bytes, reader)))
         });
     Ok(raw::respond(format!("{}.log", job.name).as_bytes(), TEXT, Body::from_stream(pieces)))
 }
 
-pub(crate) async fn artifact(visit: Visit, number: u64, word: &str) -> Answer<Response> {
+pub(crate) async fn artifact(visit: Visit, number: u64, word: &str) -> ApiResult<Response> {
     let job = find(&visit, number, word).await?;
     let archive = job.artifact.ok_or_else(|| not_found("this job has no artifact"))?;
     let name = format!("{}-{number}.tar", job.name);
@@ -158,7 +158,7 @@ pub(crate) async fn artifact(visit: Visit, number: u64, word: &str) -> Answer<Re
     let pieces = stream::try_unfold(first, |(forge, mut request, turn)| async move {
         let bytes = forge.site.others.ask(&request).await?.bytes;
         request.from += bytes.len() as u64;
-        Answer::Ok((!bytes.is_empty()).then_some((bytes, (forge, request, turn))))
+        ApiResult::Ok((!bytes.is_empty()).then_some((bytes, (forge, request, turn))))
     });
     let response = raw::respond(name.as_bytes(), BYTES, Body::from_stream(pieces));
     Ok(([(header::CONTENT_LENGTH, archive.bytes)], response).into_response())

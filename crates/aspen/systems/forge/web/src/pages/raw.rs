@@ -3,7 +3,7 @@
 //! Invariant: a browser shows a file only as plain text or as an image without scripts, and in a sandbox, which
 //! has an origin of its own. It downloads all other files.
 
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -41,7 +41,7 @@ pub(crate) fn respond(path: &[u8], kind: &'static str, body: Body) -> Response {
     (headers, [(header::CONTENT_DISPOSITION, name)], body).into_response()
 }
 
-pub(crate) async fn file(mut visit: Visit, words: &[&str]) -> Answer<Response> {
+pub(crate) async fn file(mut visit: Visit, words: &[&str]) -> ApiResult<Response> {
     let open = visit.open().await?;
     let no_file = || not_found("only files can be downloaded");
     let place = read::place(&open, words).await?.ok_or_else(no_file)?;

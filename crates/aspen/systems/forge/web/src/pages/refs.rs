@@ -1,7 +1,7 @@
 //! Branches and tags.
 
 use aspen_forge::Branch;
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use axum::response::Response;
 use maud::{Markup, html};
 
@@ -14,16 +14,16 @@ use crate::visit::Visit;
 const HEADS: &str = "refs/heads/";
 const TAGS: &str = "refs/tags/";
 
-pub(crate) async fn branches(visit: Visit) -> Answer<Response> {
+pub(crate) async fn branches(visit: Visit) -> ApiResult<Response> {
     list(visit, HEADS, "Branches").await
 }
 
-pub(crate) async fn tags(visit: Visit) -> Answer<Response> {
+pub(crate) async fn tags(visit: Visit) -> ApiResult<Response> {
     list(visit, TAGS, "Tags").await
 }
 
 /// The refs below a prefix, newest first.
-async fn list(mut visit: Visit, prefix: &'static str, title: &'static str) -> Answer<Response> {
+async fn list(mut visit: Visit, prefix: &'static str, title: &'static str) -> ApiResult<Response> {
     let (git, skip) = (visit.open().await?.git, visit.query.skip());
     let count = format!("--count={}", skip + ROWS_PER_PAGE + 1);
     let format =

@@ -2,7 +2,7 @@
 
 use aspen_forge::Repo;
 use aspen_forge::requests::ListRepos;
-use aspen_forge_server::{Answer, Person};
+use aspen_forge_server::{ApiResult, Person};
 use axum::response::Response;
 use maud::{Markup, html};
 
@@ -11,14 +11,14 @@ use crate::text::{visible, when};
 use crate::url::{Links, Query};
 use crate::visit::{Pages, not_found};
 
-/// The repositories that a person may read: all, or those of one team.
+/// The repositories that a person may read: all, or the repositories of one team.
 pub(crate) async fn list(
     pages: &Pages,
     person: &Person,
     team: Option<&str>,
     query: &Query,
     origin: String,
-) -> Answer<Response> {
+) -> ApiResult<Response> {
     let example = format!("{}/app", team.unwrap_or("team"));
     example.parse::<aspen_forge::RepoName>().map_err(|_| not_found("there is no such team"))?;
     let (team, after) = (team.map(str::to_owned), query.get("after"));

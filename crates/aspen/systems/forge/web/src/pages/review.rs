@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_forge::requests::Remark;
 use aspen_forge::{Action, Entry, Holder, Line, Patch, Review, ReviewKind, State, Summary};
-use aspen_forge_server::{Answer, Preview};
+use aspen_forge_server::{ApiResult, Preview};
 use axum::response::Response;
 use maud::{Markup, html};
 
@@ -19,11 +19,11 @@ use crate::read::{self, Log, is_plain_path};
 use crate::text::{count, visible, when};
 use crate::visit::{Visit, not_found};
 
-pub(crate) async fn issue(visit: Visit, number: u64) -> Answer<Response> {
+pub(crate) async fn issue(visit: Visit, number: u64) -> ApiResult<Response> {
     let review = visit.forge().review(&visit.repo, ReviewKind::Issue, number).await?;
     let write = move |visit: &Visit| {
         let branch = visit.repo.settings.default_branch.as_str();
-        let mut talk = Talk::new(visit, &review, branch);
+        let mut talk = Conversation::new(visit, &review, branch);
         let main =
             html! { (heading(visit, &review.summary)) (talk.timeline()) (actions(visit, &review)) };
         visit.frame(Tab::Issues, &format!("{} #{number}", review.summary.title), main)
@@ -31,7 +31,7 @@ pub(crate) async fn issue(visit: Visit, number: u64) -> Answer<Response> {
     visit.render(write).await
 }
 
-pub(crate) async fn patch(mut visit: Visit, number: u64) -> Answer<Response> {
+pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> {
     let review = visit.forge().review(&visit.repo, ReviewKind::Patch, number).await?;
     let patch = review.summary.patch.clone().ok_or_else(|| not_found("there is no such patch"))?;
     // Opened after the patch was read, so that the cache has the patch's head.
@@ -57,7 +57,7 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> Answer<Response> {
     );
     let write = move |visit: &Visit| {
         let head = patch.head.to_string();
-        let mut talk = Talk::new(visit, &review, &head);
+        let mut talk = Conversation::new(visit, &review, &head);
         if let Ok(Some((.., shifted))) = &work {
             talk.threads.retain(|(path, _), _| !shifted.contains(path));
         }
@@ -93,7 +93,11 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> Answer<Response> {
 }
 
 /// The files with comments that the merge leaves other than the head has them. Their lines have other numbers.
-async fn shifted(review: &Review, patch: &Patch, preview: &Preview) -> Answer<BTreeSet<Vec<u8>>> {
+async fn shifted(
+    review: &Review,
+    patch: &Patch,
+    preview: &Preview,
+) -> ApiResult<BTreeSet<Vec<u8>>> {
     let paths = review.comments().filter_map(|entry| match &entry.action {
         Action::Comment { line: Some(line), .. } if line.commit == patch.head => Some(&line.path),
         _ => None,
@@ -130,7 +134,7 @@ fn heading(visit: &Visit, review: &Summary) -> Markup {
 }
 
 /// The approvals of an open patch, and what keeps it from being merged.
-fn verdict(visit: &Visit, patch: &Patch, obstacles: &Answer<Vec<Remark>>) -> Markup {
+fn verdict(visit: &Visit, patch: &Patch, obstacles: &ApiResult<Vec<Remark>>) -> Markup {
     let [names, lapsed] = [false, true]
         .map(|is_lapsed| Vec::from_iter(patch.approvers(is_lapsed).map(Holder::as_str)));
     html! {
@@ -151,7 +155,7 @@ fn verdict(visit: &Visit, patch: &Patch, obstacles: &Answer<Vec<Remark>>) -> Mar
     }
 }
 
-/// The commands that change a review. Those of a patch name the commit that the page shows.
+/// The commands that change a review. The commands for a patch name the commit that the page shows.
 fn actions(visit: &Visit, whole: &Review) -> Markup {
     let review = &whole.summary;
     let (kind, repo, number) = (review.kind().name(), &visit.repo.name, review.number);
@@ -179,7 +183,7 @@ fn actions(visit: &Visit, whole: &Review) -> Markup {
 }
 
 /// The comments and events of a review. Each comment is shown once: in the diff if its line is there.
-struct Talk<'a> {
+struct Conversation<'a> {
     visit: &'a Visit,
     review: &'a Review,
     markdown: Markdown<'a>,
@@ -188,7 +192,7 @@ struct Talk<'a> {
     in_diff: BTreeSet<usize>,
 }
 
-impl<'a> Talk<'a> {
+impl<'a> Conversation<'a> {
     /// Relative links of comments start at `revision`.
     fn new(visit: &'a Visit, review: &'a Review, revision: &'a str) -> Self {
         let head = review.summary.patch.as_ref().map(|patch| patch.head);

@@ -2,7 +2,7 @@
 
 use aspen_forge::requests::ListReviews;
 use aspen_forge::{ReviewKind, State, Summary};
-use aspen_forge_server::Answer;
+use aspen_forge_server::ApiResult;
 use axum::response::Response;
 use maud::{Markup, html};
 
@@ -18,12 +18,12 @@ const FILTERS: [(&str, &str, Option<State>); 4] = [
     ("all", "All", None),
 ];
 
-pub(crate) async fn issues(visit: Visit) -> Answer<Response> {
+pub(crate) async fn issues(visit: Visit) -> ApiResult<Response> {
     let how = format!("aspen-cli issue create 'Title' --repo {}", visit.repo.name);
     list(visit, ReviewKind::Issue, (Tab::Issues, "Issues"), how).await
 }
 
-pub(crate) async fn patches(visit: Visit) -> Answer<Response> {
+pub(crate) async fn patches(visit: Visit) -> ApiResult<Response> {
     let how = "git push -o patch='Title' origin BRANCH".to_owned();
     list(visit, ReviewKind::Patch, (Tab::Patches, "Patches"), how).await
 }
@@ -34,7 +34,7 @@ async fn list(
     kind: ReviewKind,
     (tab, title): (Tab, &'static str),
     how: String,
-) -> Answer<Response> {
+) -> ApiResult<Response> {
     let wanted = visit.query.get::<String>("state").unwrap_or_default();
     let (filter, _, state) = FILTERS.into_iter().find(|own| own.0 == wanted).unwrap_or(FILTERS[0]);
     let (repo, before) = (visit.repo.name.clone(), visit.query.get("before"));

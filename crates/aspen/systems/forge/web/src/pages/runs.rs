@@ -2,7 +2,7 @@
 
 use aspen_ci::requests::{GetRun, ListRuns, RunList};
 use aspen_ci::{JobState, Run, RunJob, RunStatus, RunSummary};
-use aspen_forge_server::{Answer, PIPELINE_FILE};
+use aspen_forge_server::{ApiResult, PIPELINE_FILE};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
@@ -26,7 +26,7 @@ pub(crate) async fn newest(
     patch: Option<u64>,
     before: Option<u64>,
     count: usize,
-) -> Answer<RunList> {
+) -> ApiResult<RunList> {
     let all = ListRuns::of(visit.repo.name.clone());
     visit
         .forge()
@@ -36,11 +36,11 @@ pub(crate) async fn newest(
         .await
 }
 
-pub(crate) async fn read(visit: &Visit, number: u64) -> Answer<Run> {
+pub(crate) async fn read(visit: &Visit, number: u64) -> ApiResult<Run> {
     visit.forge().site.others.ask(&GetRun::now(visit.repo.name.clone(), number)).await
 }
 
-pub(crate) async fn list(visit: Visit) -> Answer<Response> {
+pub(crate) async fn list(visit: Visit) -> ApiResult<Response> {
     let list = newest(&visit, None, visit.query.get("before"), ROWS_PER_PAGE).await?;
     let is_final = list.runs.iter().all(|run| run.status.is_final());
     let write = move |visit: &Visit| {
@@ -112,7 +112,7 @@ pub(crate) fn job_badge(state: JobState) -> Markup {
     html! { span class={ "badge " (state.name()) } { (state.name()) } }
 }
 
-pub(crate) async fn show(visit: Visit, number: u64) -> Answer<Response> {
+pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
     let run = read(&visit, number).await?;
     let is_final = run.summary.status.is_final();
     let write = move |visit: &Visit| {

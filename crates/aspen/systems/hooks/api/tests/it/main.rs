@@ -7,6 +7,7 @@ use aspen_hooks::requests::{
     RotateHookSecret, TriggerHooks,
 };
 use aspen_hooks::{EventType, Hook, HookName, Target};
+use data_encoding::HEXLOWER;
 
 fn line<R: Request + PartialEq>(request: &R) -> String {
     assert!(matches!(request.needs(), Needs::Admin(_)), "{}", R::NAME);
@@ -17,7 +18,7 @@ fn line<R: Request + PartialEq>(request: &R) -> String {
         damaged[at] ^= 0x55;
         let _ = (R::from_bytes(damaged.into()), R::from_bytes(bytes.slice(..at)));
     }
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = HEXLOWER.encode(&bytes);
     format!("{} {} ={hex}", R::NUMBER, R::NAME)
 }
 

@@ -18,8 +18,8 @@ use tokio::time::Instant;
 use crate::event::{Event, Origin};
 use crate::feed::{Feed, damaged};
 use crate::limits::MAX_WATCHED_BLOBS;
-use crate::rows::Place;
-use crate::{Answer, unavailable};
+use crate::rows::SourcePosition;
+use crate::{ApiResult, unavailable};
 
 /// The shortest time between two lists.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ struct Listing {
     is_complete: bool,
 }
 
-async fn list(site: &Site, pattern: &Pattern) -> Answer<Listing> {
+async fn list(site: &Site, pattern: &Pattern) -> ApiResult<Listing> {
     let listed = site.blobs.list().await;
     let (all, silent) =
         listed.map_err(|error| unavailable(format!("cannot list the blobs: {error}")))?;
@@ -50,7 +50,7 @@ async fn list(site: &Site, pattern: &Pattern) -> Answer<Listing> {
     Ok(Listing { blobs: blobs.collect(), is_complete: silent.is_empty() })
 }
 
-fn place(hashes: Vec<BlobHash>) -> Answer<Place> {
+fn place(hashes: Vec<BlobHash>) -> ApiResult<SourcePosition> {
     if hashes.len() > MAX_WATCHED_BLOBS {
         let text = format!(
             "a hook watches at most {MAX_WATCHED_BLOBS} blobs, and {} match; use a longer prefix",
@@ -58,14 +58,14 @@ fn place(hashes: Vec<BlobHash>) -> Answer<Place> {
         );
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
-    Ok(Place::Blobs { hashes })
+    Ok(SourcePosition::Blobs { hashes })
 }
 
-pub(super) async fn end(site: &Site, names: &Pattern) -> Answer<Place> {
+pub(super) async fn end(site: &Site, names: &Pattern) -> ApiResult<SourcePosition> {
     place(list(site, names).await?.blobs.into_keys().collect())
 }
 
-pub(super) async fn follow(mut feed: Feed, names: &Pattern) -> Answer<Infallible> {
+pub(super) async fn follow(mut feed: Feed, names: &Pattern) -> ApiResult<Infallible> {
     loop {
         let started = Instant::now();
         let listing = list(&feed.site, names).await;
@@ -79,8 +79,8 @@ pub(super) async fn follow(mut feed: Feed, names: &Pattern) -> Answer<Infallible
     }
 }
 
-async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> Answer<()> {
-    let Place::Blobs { hashes: known } = &feed.cursor.place else { return Err(damaged()) };
+async fn report(feed: &mut Feed, Listing { blobs, is_complete }: Listing) -> ApiResult<()> {
+    let SourcePosition::Blobs { hashes: known } = &feed.cursor.place else { return Err(damaged()) };
     let event = |kind: EventType, hash: &BlobHash, data| Event {
         kind,
         origin: Origin::Cluster,

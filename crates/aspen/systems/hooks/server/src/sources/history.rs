@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::event::{Event, LAST_LINK, Origin, add_value, text_or_base64};
 use crate::feed::{Feed, Page, damaged};
-use crate::rows::{self, Place};
-use crate::{Answer, invalid};
+use crate::rows::{self, SourcePosition};
+use crate::{ApiResult, invalid};
 
 /// Changes that are read at once.
 const PAGE: u32 = 256;
@@ -32,7 +32,7 @@ const _: () = assert!(IDLE_REVISIONS > 2 * aspen_hooks::limits::MAX_HOOKS as u64
 /// The type, the subject and the data of an event.
 pub(super) type Found = (EventType, Vec<u8>, Value);
 
-pub(super) async fn follow_keys(feed: Feed, keys: &Pattern) -> Answer<Infallible> {
+pub(super) async fn follow_keys(feed: Feed, keys: &Pattern) -> ApiResult<Infallible> {
     let start = keys.start().to_owned();
     let range = match keys.is_prefix() {
         true => Prefix::new(start).map(KeyRange::from),
@@ -41,7 +41,7 @@ pub(super) async fn follow_keys(feed: Feed, keys: &Pattern) -> Answer<Infallible
     follow(feed, range.map_err(|error| invalid(error.to_string()))?, of_key).await
 }
 
-pub(super) async fn follow_jobs(feed: Feed, types: &Pattern) -> Answer<Infallible> {
+pub(super) async fn follow_jobs(feed: Feed, types: &Pattern) -> ApiResult<Infallible> {
     follow(feed, finished_jobs(), |change| of_job(change, types)).await
 }
 
@@ -97,8 +97,8 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
     mut feed: Feed,
     range: KeyRange,
     find: impl Fn(&Change) -> F,
-) -> Answer<Infallible> {
-    let Place::History { revision } = feed.cursor.place else { return Err(damaged()) };
+) -> ApiResult<Infallible> {
+    let SourcePosition::History { revision } = feed.cursor.place else { return Err(damaged()) };
     let mut reached = revision.unwrap_or(feed.revision);
     let (mut saved, mut may_wait) = (reached, false);
     loop {
@@ -126,7 +126,7 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
             || reached.0 >= saved.0 + IDLE_REVISIONS
             || is_compacted_after(&feed.site.store, saved).await
         {
-            feed.save(Place::History { revision: Some(reached) }).await?;
+            feed.save(SourcePosition::History { revision: Some(reached) }).await?;
             saved = reached;
         }
         feed.health.set_problem(None);
@@ -176,7 +176,7 @@ async fn next_page(
     range: &KeyRange,
     from: Revision,
     may_wait: bool,
-) -> Answer<ChangesResult> {
+) -> ApiResult<ChangesResult> {
     let read = ReadChanges { limit: Some(PAGE), ..ReadChanges::since(range.clone(), from) };
     if !may_wait {
         return store.changes(read).await;
@@ -223,7 +223,7 @@ pub(crate) async fn is_compacted_after(store: &impl KeyValueStore, cursor: Revis
 }
 
 /// The oldest revision that is kept, by binary search above a compacted one.
-async fn oldest(store: &impl KeyValueStore, mut compacted: Revision) -> Answer<Revision> {
+async fn oldest(store: &impl KeyValueStore, mut compacted: Revision) -> ApiResult<Revision> {
     let read = |from| {
         store.changes(ReadChanges { limit: Some(1), ..ReadChanges::since(KeyRange::ALL, from) })
     };

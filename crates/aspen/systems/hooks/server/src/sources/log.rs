@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::event::{Event, Origin, add_value};
 use crate::feed::{Feed, damaged};
-use crate::rows::Place;
-use crate::{Answer, invalid, unavailable};
+use crate::rows::SourcePosition;
+use crate::{ApiResult, invalid, unavailable};
 
 fn logs(site: &Site) -> Logs {
     Logs::through(&site.mesh, site.mesh.node_id())
@@ -27,19 +27,20 @@ fn failed(error: LogsError) -> ApiError {
     }
 }
 
-pub(super) async fn end(site: &Site, name: &str) -> Answer<Place> {
+pub(super) async fn end(site: &Site, name: &str) -> ApiResult<SourcePosition> {
     match logs(site).open(name).await {
-        Ok(log) => {
-            Ok(Place::Log { id: log.id().to_owned(), next: log.end().await.map_err(failed)? })
-        }
-        Err(LogsError::NotFound { .. }) => Ok(Place::Log { id: String::new(), next: 0 }),
+        Ok(log) => Ok(SourcePosition::Log {
+            id: log.id().to_owned(),
+            next: log.end().await.map_err(failed)?,
+        }),
+        Err(LogsError::NotFound { .. }) => Ok(SourcePosition::Log { id: String::new(), next: 0 }),
         Err(error) => Err(failed(error)),
     }
 }
 
-pub(super) async fn follow(mut feed: Feed, name: &str) -> Answer<Infallible> {
+pub(super) async fn follow(mut feed: Feed, name: &str) -> ApiResult<Infallible> {
     let log = logs(&feed.site).open(name).await.map_err(failed)?;
-    let Place::Log { id, next } = &feed.cursor.place else { return Err(damaged()) };
+    let SourcePosition::Log { id, next } = &feed.cursor.place else { return Err(damaged()) };
     let (id, mut next) = (log.id().to_owned(), if id == log.id() { *next } else { 0 });
     let mut tail = log.tail(Position::Event(next));
     feed.health.set_problem(None);
@@ -65,7 +66,7 @@ pub(super) async fn follow(mut feed: Feed, name: &str) -> Answer<Infallible> {
             });
         }
         feed.submit(events).await?;
-        feed.save(Place::Log { id: id.clone(), next }).await?;
+        feed.save(SourcePosition::Log { id: id.clone(), next }).await?;
     }
     Err(unavailable("the log has stopped sending events"))
 }

@@ -9,26 +9,28 @@ use aspen_hooks::EventType;
 use aspen_part::Site;
 use serde_json::json;
 
-use crate::Answer;
+use crate::ApiResult;
 use crate::event::{Event, Origin};
 use crate::feed::{Feed, damaged};
-use crate::rows::Place;
+use crate::rows::SourcePosition;
 
-async fn members(site: &Site) -> Answer<Vec<MemberId>> {
+async fn members(site: &Site) -> ApiResult<Vec<MemberId>> {
     let state = site.others.ask(&GetClusterState {}).await?;
     Ok(state.nodes.iter().map(|node| node.node_id).collect())
 }
 
-pub(super) async fn end(site: &Site) -> Answer<Place> {
-    Ok(Place::Members { members: members(site).await?, leader: site.member.id() })
+pub(super) async fn end(site: &Site) -> ApiResult<SourcePosition> {
+    Ok(SourcePosition::Members { members: members(site).await?, leader: site.member.id() })
 }
 
-pub(super) async fn follow(mut feed: Feed) -> Answer<Infallible> {
+pub(super) async fn follow(mut feed: Feed) -> ApiResult<Infallible> {
     let own = feed.site.member.id();
     loop {
         let change = feed.site.member.members_change();
         let now = members(&feed.site).await?;
-        let Place::Members { members, leader } = &feed.cursor.place else { return Err(damaged()) };
+        let SourcePosition::Members { members, leader } = &feed.cursor.place else {
+            return Err(damaged());
+        };
         let event = |kind: EventType, node: &MemberId| Event {
             kind,
             origin: Origin::Cluster,
@@ -45,7 +47,7 @@ pub(super) async fn follow(mut feed: Feed) -> Answer<Infallible> {
             .collect();
         if !events.is_empty() {
             feed.submit(events).await?;
-            feed.save(Place::Members { members: now, leader: own }).await?;
+            feed.save(SourcePosition::Members { members: now, leader: own }).await?;
         }
         feed.health.set_problem(None);
         change.await;

@@ -3,15 +3,15 @@
 use std::convert::Infallible;
 
 use aspen_api::kv::Change;
-use aspen_forge::{Deed, NEWS, Notice, Oid, RefName, ReviewKind};
+use aspen_forge::{NEWS, Notice, Oid, RefName, ReviewAction, ReviewKind};
 use aspen_hooks::{EventType, Pattern};
 use serde_json::{Value, json};
 
 use super::history::{self, Found};
 use crate::feed::Feed;
-use crate::{Answer, invalid};
+use crate::{ApiResult, invalid};
 
-pub(super) async fn follow(feed: Feed, names: &Pattern) -> Answer<Infallible> {
+pub(super) async fn follow(feed: Feed, names: &Pattern) -> ApiResult<Infallible> {
     let keys = NEWS.scan().starting_with(names.start()).range()?;
     let keys = keys.ok_or_else(|| invalid("no repository can have such a name"))?;
     history::follow(feed, keys, |change| of_change(change, names)).await
@@ -68,15 +68,15 @@ fn of_notice(notice: &Notice) -> (EventType, Value) {
     }
 }
 
-fn of_deed(deed: Deed, kind: ReviewKind) -> EventType {
+fn of_deed(deed: ReviewAction, kind: ReviewKind) -> EventType {
     match (deed, kind) {
-        (Deed::Opened, ReviewKind::Issue) => EventType::IssueOpened,
-        (Deed::Closed, ReviewKind::Issue) => EventType::IssueClosed,
-        (Deed::Opened, ReviewKind::Patch) => EventType::PatchOpened,
-        (Deed::Closed, ReviewKind::Patch) => EventType::PatchClosed,
-        (Deed::Updated, _) => EventType::PatchUpdated,
-        (Deed::Approved, _) => EventType::PatchApproved,
-        (Deed::Merged, _) => EventType::PatchMerged,
-        (Deed::Commented, _) => EventType::Commented,
+        (ReviewAction::Opened, ReviewKind::Issue) => EventType::IssueOpened,
+        (ReviewAction::Closed, ReviewKind::Issue) => EventType::IssueClosed,
+        (ReviewAction::Opened, ReviewKind::Patch) => EventType::PatchOpened,
+        (ReviewAction::Closed, ReviewKind::Patch) => EventType::PatchClosed,
+        (ReviewAction::Updated, _) => EventType::PatchUpdated,
+        (ReviewAction::Approved, _) => EventType::PatchApproved,
+        (ReviewAction::Merged, _) => EventType::PatchMerged,
+        (ReviewAction::Commented, _) => EventType::Commented,
     }
 }

@@ -75,14 +75,14 @@ async fn dead_letters_stay_and_stop_only_their_own_hook_which_health_reports() {
         node.burst(&format!("{name}/"), 30, &"x".repeat(4_000)).await;
         node.work(name, 15, Outcome::Failed { error: "x".repeat(1_000), is_final: true }).await;
     }
-    assert_eq!(node.services.complaints(), []);
+    assert_eq!(node.services.health_problems(), []);
     let keys = node.burst("c/", 20, &"x".repeat(4_000)).await;
     assert_eq!(node.work("c", 20, completed(100)).await, keys);
     let failed = node.jobs("a").await.into_iter().filter(|job| job.status == JobStatus::Failed);
     assert_eq!(failed.count(), 15);
 
     tokio::time::sleep(limits::MAX_QUIET_HOOK_WAIT).await;
-    assert!(node.services.complaints()[0].text.contains("may lose events: 2"));
+    assert!(node.services.health_problems()[0].text.contains("may lose events: 2"));
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ pub(super) fn holds_more_than(processes: &[Pid], limit: u64) -> bool {
 
 impl Tree {
     /// Finds the processes as they are now.
-    pub(super) fn look(&mut self) -> Vec<Pid> {
+    pub(super) fn scan(&mut self) -> Vec<Pid> {
         self.looks += 1;
         if self.looks.is_multiple_of(FORGET) {
             self.others.clear();

@@ -68,7 +68,7 @@ pub(super) struct Watch<'l> {
     /// Whether the last look has found it. Afterwards its id may be another process's.
     has_init: bool,
     tree: Tree,
-    /// The processes of the job at the last look, without those of `bwrap`.
+    /// The job's processes at the last scan, without the processes of `bwrap`.
     processes: Vec<Pid>,
     measure_at: Instant,
 }
@@ -108,7 +108,7 @@ impl<'l> Watch<'l> {
                 }
                 Ok(Event::Stop) | Err(RecvTimeoutError::Timeout) => {}
             }
-            self.look();
+            self.scan();
             exceeded = exceeded.or_else(|| self.exceeded());
             if exceeded.is_some() || kill_at.is_some_and(|at| at <= Instant::now()) {
                 self.send(Signal::KILL);
@@ -123,10 +123,10 @@ impl<'l> Watch<'l> {
         exceeded.or_else(|| self.exceeded()).or_else(|| is_full.then(|| self.no_room())).or(error)
     }
 
-    fn look(&mut self) {
+    fn scan(&mut self) {
         self.processes = match &self.launch.cgroups {
             Some(groups) => groups.job.processes(),
-            None => self.tree.look(),
+            None => self.tree.scan(),
         };
         self.has_init = self.init.is_some_and(|init| self.processes.contains(&init));
         if let Some(init) = self.init {

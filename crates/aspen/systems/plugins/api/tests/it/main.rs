@@ -7,12 +7,13 @@ use aspen_plugin_api::requests::{
     ListPlugins, ReadPluginLog, ReloadPlugins, RemoveAuthor, each_request,
 };
 use aspen_plugin_api::variant;
+use data_encoding::HEXLOWER;
 use serde_json::json;
 
 fn line<R: Request>(request: &R) -> String {
     let bytes = request.to_bytes();
     assert_eq!(R::from_bytes(bytes.clone()).unwrap().to_bytes(), bytes, "{request:?}");
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = HEXLOWER.encode(&bytes);
     format!("{} {} {hex}", R::NUMBER, R::NAME)
 }
 

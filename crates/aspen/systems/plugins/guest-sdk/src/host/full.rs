@@ -19,7 +19,7 @@ pub enum Consistency {
     Stale,
 }
 
-/// What `kv_execute` does.
+/// An operation for `kv_execute`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum KvOperation {

@@ -54,7 +54,7 @@ fn read(request: &InstallPlugin) -> Result<InstalledManifest, ApiError> {
     if !is_hash(&version.wasm_hash) {
         problems.push("wasm_hash: no BLAKE3 hash with 64 hexadecimal digits".into());
     }
-    // Defaults make the text longer than the one that came.
+    // Defaults make the stored text longer than the received text.
     let len = serde_json::to_vec(&version).map_or(usize::MAX, |json| json.len());
     if len > MAX_MANIFEST_BYTES {
         problems.push(format!("the manifest has {len} bytes, more than {MAX_MANIFEST_BYTES}"));

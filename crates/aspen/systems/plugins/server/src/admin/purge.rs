@@ -39,7 +39,7 @@ async fn delete_all(
     prefix: Prefix,
     pages: &mut usize,
 ) -> Result<bool, ApiError> {
-    // The bytes of a page are limited, and so are those that a transaction deletes.
+    // The bytes of a page are limited, and so are the bytes that a transaction deletes.
     let limit = Some(MAX_BATCH_OPERATIONS as u32);
     let mut next = Some(ScanKeys { limit, ..ScanKeys::newest(prefix) });
     while let Some(scan) = next {

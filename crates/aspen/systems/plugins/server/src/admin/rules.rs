@@ -67,8 +67,8 @@ impl Catalog {
         }
     }
 
-    /// What is wrong with the order in which plugins start, and was not before `name` was changed. Each text
-    /// starts with its code.
+    /// The problems in the start order of plugins that the change of `name` caused. Each text starts with its
+    /// code.
     pub(super) fn new_problems(&self, old: &Self, name: &str) -> Vec<String> {
         let (before, after) = (resolve(old.enabled()).problems, resolve(self.enabled()).problems);
         let mut found = Vec::new();
@@ -115,7 +115,7 @@ pub(super) fn asked(present: &Plugin, version: &InstalledManifest) -> Vec<String
     let own = BTreeSet::from([default_prefix(&version.manifest.name)]);
     let own = Rights { permissions: Permissions::default(), kv_prefixes: own };
     let mut asked = present.grant.with(&own).missing(&version.manifest.rights());
-    // What was granted to one author is not granted to everyone who sends a plugin of this name.
+    // A grant to one author does not cover everyone who sends a plugin of this name.
     if let Some(old) = author(&present.installed)
         && author(version).as_ref() != Some(&old)
     {

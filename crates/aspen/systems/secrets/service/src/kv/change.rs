@@ -121,7 +121,7 @@ async fn erase(
     .await
 }
 
-/// Changes the settings and remarks of a secret. Only a patch needs one that exists.
+/// Changes the settings and remarks of a secret. Only a patch needs an existing secret.
 pub(super) async fn describe(
     rows: &Rows,
     name: &Name,

@@ -1,4 +1,4 @@
-//! What is known about a secret beside its values.
+//! The metadata of a secret.
 
 use std::collections::BTreeMap;
 

@@ -120,8 +120,8 @@ pub(super) async fn generate(rows: &Rows, word: &str, call: Call<'_>) -> Result<
     Ok(format.answer(answer_with(answer, &key, is_exported)))
 }
 
-/// Stores an authority, unless the mount has one that can issue certificates. A root that was created here has
-/// a `serial`, and is listed among the issued certificates.
+/// Stores an authority, unless the mount has an authority that can issue certificates. A root that was created
+/// here has a `serial`, and is listed among the issued certificates.
 pub(super) async fn set_new(
     rows: &Rows,
     authority: &Authority,

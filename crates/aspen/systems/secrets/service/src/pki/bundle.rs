@@ -46,7 +46,7 @@ impl Bundle {
     }
 
     /// The certificate of a public key with those above it, and when that certificate ends. Of several
-    /// certificates of the key, it takes the valid one that ends last.
+    /// certificates of the key, it takes the valid certificate that ends last.
     pub(super) fn chain(&self, key: &[u8], now_ms: u64) -> Result<(Vec<String>, u64), Failure> {
         let all = self.certificates.iter().map(|part| part.parse_x509().map_err(|_| unreadable()));
         let all: Vec<_> = all.collect::<Result<_, _>>()?;

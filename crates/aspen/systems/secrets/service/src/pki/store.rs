@@ -105,7 +105,7 @@ pub(super) async fn tidy(
 
 /// Which rows are removed.
 struct Tidy {
-    /// Those of certificates that expired before this time.
+    /// The rows of certificates that expired before this time.
     before_s: u64,
     certificates: bool,
     revoked: bool,

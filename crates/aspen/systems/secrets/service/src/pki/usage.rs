@@ -38,7 +38,7 @@ pub(super) struct Usage {
     /// Without it, a certificate has the usages that TLS needs for its type of key.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_usage: Option<Vec<String>>,
-    /// Usages beside those of the flags.
+    /// Usages in addition to the flags.
     ext_key_usage: Vec<String>,
     ext_key_usage_oids: Vec<String>,
     server_flag: bool,
@@ -138,7 +138,7 @@ fn named<T: Clone>(
     })
 }
 
-/// Reads an object identifier. The library panics for one that cannot be encoded.
+/// Reads an object identifier. The library panics for an OID that cannot be encoded.
 fn oid(text: &str) -> Option<Vec<u64>> {
     let arcs = text.split('.').map(|arc| arc.parse::<u32>().ok().map(u64::from));
     let arcs: Vec<_> = arcs.take(MAX_OID_BYTES).collect::<Option<_>>()?;

@@ -114,7 +114,7 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, String> {
             rest.find("*/").ok_or("a comment has no end")? + 2
         } else if first == '"' {
             let len = text_len(rest).ok_or("a text has no end")?;
-            // Its escapes are those of JSON.
+            // It uses JSON's escapes.
             let text = serde_json::from_str(&rest[..len]);
             tokens.push(Token::Text(text.map_err(|_| format!("invalid text {}", &rest[..len]))?));
             len

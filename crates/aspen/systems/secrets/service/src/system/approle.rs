@@ -19,7 +19,7 @@ use crate::{Arguments, Failure, Operation};
 /// Bytes of the name or the id of a role.
 const MAX_NAME_BYTES: usize = 128;
 
-/// Reads the networks of a secret id, which must lie within those of its role.
+/// Reads the networks of a secret id, which must lie within the networks of its role.
 fn networks(arguments: Arguments, name: &str, of_role: &Networks) -> Result<Networks, Failure> {
     let networks = Networks::read(arguments, name)?.unwrap_or_default();
     match of_role.cover(&networks) {

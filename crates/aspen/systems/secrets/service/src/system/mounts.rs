@@ -249,8 +249,8 @@ fn shown(mounts: &Mounts) -> Value {
     Value::Object(mounts.chain([("sys/".to_owned(), system)]).collect())
 }
 
-/// The mount to which a path belongs, for clients that must know its version. Who has no rights there is told
-/// nothing.
+/// The mount to which a path belongs, for clients that must know its version. A caller without rights there
+/// learns nothing.
 fn near(allowed: &Allowed<'_>, path: &str) -> Result<Outcome, Failure> {
     let (at, mount, _) = allowed.view.mounts.find(path).ok_or_else(denied)?;
     let acl = Acl::new(&allowed.view.policies.rules, &allowed.who.policies);

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Allowed, System};
 use crate::failure::{invalid, missing, unknown_path, unsupported};
-use crate::identity::Which;
+use crate::identity::TokenSelector;
 use crate::policy::{self, Acl};
 use crate::reply::Outcome;
 use crate::state::set_policy;
@@ -40,7 +40,8 @@ impl System {
             (["capabilities"], Operation::Write) => {
                 let text =
                     task.arguments().text("token")?.ok_or_else(|| invalid("missing token"))?;
-                let known = self.live(&self.rows.begin(), Which::Text(text), task.now_ms).await?;
+                let known =
+                    self.live(&self.rows.begin(), TokenSelector::Text(text), task.now_ms).await?;
                 capabilities(
                     allowed,
                     &known.ok_or_else(|| invalid("invalid token"))?.token.policies,

@@ -110,7 +110,7 @@ impl World {
 
     async fn send(&self, call: SecretsCall, origin: Origin) -> (u32, Value) {
         let (system, now_ms) = (self.system.clone(), self.now_ms);
-        let trail = Arc::new(Trail::new(self.logs.clone(), &call, origin, now_ms));
+        let trail = Arc::new(AuditTrail::new(self.logs.clone(), &call, origin, now_ms));
         let own = trail.clone();
         let reply =
             trail.record(async move { system.call(&call, own).await }, move || now_ms).await;

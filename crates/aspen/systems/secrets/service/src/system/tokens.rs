@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Allowed, System, Task};
 use crate::failure::{invalid, unknown_path, unsupported};
-use crate::identity::{Identity, Which};
+use crate::identity::{Identity, TokenSelector};
 use crate::listing::names;
 use crate::reply::{Outcome, Secret};
 use crate::rows::SealedTxn;
@@ -41,14 +41,14 @@ impl System {
                 allowed.accept_own_token();
                 None
             }
-            (["lookup" | "renew" | "revoke"], _) => Some(Which::Text(named("token")?)),
+            (["lookup" | "renew" | "revoke"], _) => Some(TokenSelector::Text(named("token")?)),
             (["lookup-accessor" | "renew-accessor" | "revoke-accessor"], _) => {
-                Some(Which::Accessor(named("accessor")?))
+                Some(TokenSelector::Accessor(named("accessor")?))
             }
             _ => return Err(unknown_path(task.path)),
         };
         let verb = path.first().and_then(|name| name.split('-').next()).unwrap_or_default();
-        let own = Which::Text(allowed.who.text.expose());
+        let own = TokenSelector::Text(allowed.who.text.expose());
         match (verb, task.operation) {
             ("lookup", Operation::Read | Operation::Write) => self.look_up(allowed, which).await,
             ("renew", Operation::Write) => self.renew(task, which.unwrap_or(own)).await,
@@ -61,7 +61,7 @@ impl System {
     async fn accessors(&self, task: &Task<'_>) -> Result<Outcome, Failure> {
         let all = names(&self.rows, &TOKENS, &String::new(), None, None).await?;
         let check = |name: String| async move {
-            self.live(&self.rows.begin(), Which::Accessor(&name), task.now_ms).await
+            self.live(&self.rows.begin(), TokenSelector::Accessor(&name), task.now_ms).await
         };
         let checked = stream::iter(all).map(check).buffered(CHECKED_AT_ONCE);
         let accessor = |known: Option<Known>| known.map(|known| known.accessor);
@@ -72,7 +72,7 @@ impl System {
     async fn look_up(
         &self,
         allowed: &Allowed<'_>,
-        which: Option<Which<'_>>,
+        which: Option<TokenSelector<'_>>,
     ) -> Result<Outcome, Failure> {
         let (who, now_ms) = (allowed.who, allowed.task.now_ms);
         let shown = |known: &Known, text| known.token.shown(&known.accessor, text, now_ms);
@@ -82,8 +82,8 @@ impl System {
             (None, None) => capability(who),
             (Some(which), _) => {
                 let unknown = || match which {
-                    Which::Text(_) => Failure { status: 403, text: "bad token".to_owned() },
-                    Which::Accessor(_) => invalid("invalid accessor"),
+                    TokenSelector::Text(_) => Failure { status: 403, text: "bad token".to_owned() },
+                    TokenSelector::Accessor(_) => invalid("invalid accessor"),
                 };
                 let known = self.live(&self.rows.begin(), which, now_ms).await?;
                 shown(&known.ok_or_else(unknown)?, text_of(which))
@@ -91,7 +91,7 @@ impl System {
         }))
     }
 
-    async fn renew(&self, task: &Task<'_>, which: Which<'_>) -> Result<Outcome, Failure> {
+    async fn renew(&self, task: &Task<'_>, which: TokenSelector<'_>) -> Result<Outcome, Failure> {
         let (increment, now_ms) = (task.arguments().seconds("increment")?, task.now_ms);
         if is_capability(which) {
             return Err(invalid("a capability token cannot be renewed: issue another one"));
@@ -111,7 +111,7 @@ impl System {
     }
 
     /// Revokes a token. It is no error if the token is gone already.
-    async fn revoke(&self, which: Which<'_>) -> Result<Outcome, Failure> {
+    async fn revoke(&self, which: TokenSelector<'_>) -> Result<Outcome, Failure> {
         if is_capability(which) {
             return Err(invalid("revoke a capability token with aspen-cli token revoke"));
         }
@@ -124,18 +124,18 @@ impl System {
 }
 
 /// The text of a token; empty if the caller knows only its accessor.
-fn text_of(which: Which<'_>) -> &str {
+fn text_of(which: TokenSelector<'_>) -> &str {
     match which {
-        Which::Text(text) => text,
-        Which::Accessor(_) => "",
+        TokenSelector::Text(text) => text,
+        TokenSelector::Accessor(_) => "",
     }
 }
 
 /// Whether a call names a capability token. Its accessor is its id, which has 64 digits.
-fn is_capability(which: Which<'_>) -> bool {
+fn is_capability(which: TokenSelector<'_>) -> bool {
     match which {
-        Which::Text(text) => text.trim_start().starts_with("aspentoken"),
-        Which::Accessor(id) => blake3::Hash::from_hex(id).is_ok(),
+        TokenSelector::Text(text) => text.trim_start().starts_with("aspentoken"),
+        TokenSelector::Accessor(id) => blake3::Hash::from_hex(id).is_ok(),
     }
 }
 

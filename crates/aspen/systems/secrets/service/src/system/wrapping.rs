@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{System, Task};
 use crate::failure::invalid;
-use crate::identity::Which;
+use crate::identity::TokenSelector;
 use crate::limits::MAX_PERIOD_SECONDS;
 use crate::reply::{Outcome, Secret, reply};
 use crate::rows::SealedTxn;
@@ -106,7 +106,7 @@ impl System {
         let text = text.or(token.map(SecretText::expose));
         let text = text.ok_or_else(|| invalid("missing \"token\" value in input"))?;
         let mut known =
-            self.live(txn, Which::Text(text), task.now_ms).await?.ok_or_else(unknown)?;
+            self.live(txn, TokenSelector::Text(text), task.now_ms).await?.ok_or_else(unknown)?;
         let wrapped = known.token.wrapped.take().ok_or_else(unknown)?;
         Ok((known, wrapped))
     }

@@ -1,4 +1,4 @@
-//! Authenticated encryption. What is written is a random nonce, the ciphertext and its tag.
+//! Authenticated encryption. The output is a random nonce, the ciphertext and its tag.
 
 use chacha20poly1305::{AeadInPlace, KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use ring::aead::{

@@ -16,7 +16,7 @@ use crate::{Failure, Rows};
 pub(super) const KEYS: SealedTable<Name, Key> =
     sealed("transit_keys", "__secrets:transit/key/{}/{}");
 
-/// What a key does, and how. The names are those of Vault.
+/// What a key does, and how. The names match Vault's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum KeyType {
     #[serde(rename = "aes256-gcm96")]

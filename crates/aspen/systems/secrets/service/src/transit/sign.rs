@@ -17,14 +17,14 @@ use crate::limits::MAX_PLAINTEXT_BYTES;
 use crate::{Failure, Reply, Rows};
 
 /// How a call wants its input hashed and its signatures written.
-struct Manner {
+struct SignOptions {
     hash: Hash,
     /// The input is a hash.
     is_hashed: bool,
     form: Form,
 }
 
-impl Manner {
+impl SignOptions {
     /// Reads it from the path and the arguments.
     fn new(algorithm: Option<&str>, arguments: Arguments) -> Result<Self, Failure> {
         // Vault defines them for RSA keys only, and cosign sends them for each key.
@@ -68,10 +68,10 @@ pub(super) fn ed25519_public(seed: &KeyBytes) -> Result<Vec<u8>, Failure> {
     Ok(pair(seed)?.public_key().as_ref().to_vec())
 }
 
-fn check(key: &Key, manner: &Manner) -> Result<(), Failure> {
+fn check(key: &Key, options: &SignOptions) -> Result<(), Failure> {
     match key.kind {
         KeyType::EcdsaP256 => Ok(()),
-        KeyType::Ed25519 if manner.is_hashed => {
+        KeyType::Ed25519 if options.is_hashed => {
             Err(invalid("keys of the type ed25519 do not sign hashes: pass the input itself"))
         }
         KeyType::Ed25519 => Ok(()),
@@ -85,18 +85,18 @@ pub(super) async fn sign(
     algorithm: Option<&str>,
     arguments: Arguments<'_>,
 ) -> Result<Reply, Failure> {
-    let manner = Manner::new(algorithm, arguments)?;
+    let options = SignOptions::new(algorithm, arguments)?;
     let key = load(rows, name).await?;
-    check(&key, &manner)?;
+    check(&key, &options)?;
     each(arguments, |item| {
         let input = input(item)?;
         let (number, version) = key.writer(item)?;
         let secret = key.secret(version, item)?;
         let signature = match key.kind {
-            KeyType::EcdsaP256 => ecdsa::sign(&secret, &manner.hashed(&input)?, manner.form)?,
+            KeyType::EcdsaP256 => ecdsa::sign(&secret, &options.hashed(&input)?, options.form)?,
             _ => pair(&secret)?.sign(&input).as_ref().to_vec(),
         };
-        let signature = match manner.form {
+        let signature = match options.form {
             Form::Asn1 => BASE64.encode(&signature),
             Form::Jws => BASE64URL_NOPAD.encode(&signature),
         };
@@ -117,17 +117,17 @@ pub(super) async fn verify(
     algorithm: Option<&str>,
     arguments: Arguments<'_>,
 ) -> Result<Reply, Failure> {
-    let manner = Manner::new(algorithm, arguments)?;
+    let options = SignOptions::new(algorithm, arguments)?;
     let key = load(rows, name).await?;
     each(arguments, |item| {
         let is_valid = match (item.text("signature")?, item.text("hmac")?) {
             (Some(signature), None) => {
-                check(&key, &manner)?;
-                is_signature(&key, &manner, signature, item)?
+                check(&key, &options)?;
+                is_signature(&key, &options, signature, item)?
             }
             (None, Some(code)) => {
                 let (version, code) = key.reader(code, "hmac")?;
-                let (with, input) = (manner.hash.hmac_key(version.hmac.expose()), input(item)?);
+                let (with, input) = (options.hash.hmac_key(version.hmac.expose()), input(item)?);
                 let code = BASE64.decode(code.as_bytes());
                 code.is_ok_and(|code| codes::verify(&with, &input, &code).is_ok())
             }
@@ -143,12 +143,12 @@ fn validity(is_valid: bool) -> Value {
 
 fn is_signature(
     key: &Key,
-    manner: &Manner,
+    options: &SignOptions,
     signature: &str,
     item: Arguments,
 ) -> Result<bool, Failure> {
     let (version, signature) = key.reader(signature, "signature")?;
-    let signature = match manner.form {
+    let signature = match options.form {
         Form::Asn1 => BASE64.decode(signature.as_bytes()),
         Form::Jws => BASE64URL_NOPAD.decode(signature.as_bytes()),
     };
@@ -156,7 +156,7 @@ fn is_signature(
     let Ok(signature) = signature else { return Ok(false) };
     match key.kind {
         KeyType::EcdsaP256 => {
-            ecdsa::verify(&secret, &manner.hashed(&input)?, &signature, manner.form)
+            ecdsa::verify(&secret, &options.hashed(&input)?, &signature, options.form)
         }
         _ => {
             let public = UnparsedPublicKey::new(&ED25519, ed25519_public(&secret)?);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aspen_api::kv::{Consistency, ScanKeys};
 use aspen_api::service::BoxFuture;
-use aspen_api::{Answer, KeySet, KeyValueStore, Prefix, RequestId};
+use aspen_api::{KeySet, KeyValueStore, Prefix, RequestId, StoreFuture};
 use aspen_kv::{Command, MemoryStore, Query, ReplicatedState, Store, Watchers};
 use aspen_table::AnyStore;
 use serde_json::{Map, Value};
@@ -13,7 +13,7 @@ use tokio::task::yield_now;
 
 use crate::cipher::{Cipher, SecretKey};
 use crate::guard::WriteGuard;
-use crate::{Call, Engine, Failure, Given, Lifetimes, Operation, Reply, Rows};
+use crate::{Call, CallArguments, Engine, Failure, Lifetimes, Operation, Reply, Rows};
 
 /// The time of a call: in September 2020.
 pub(crate) const NOW_MS: u64 = 1_600_000_000_000;
@@ -28,14 +28,14 @@ impl ReplicatedState for Yielding {
         command: Command,
         id: Option<RequestId>,
         reach: Option<KeySet>,
-    ) -> impl Answer<aspen_kv::Reply> {
+    ) -> impl StoreFuture<aspen_kv::Reply> {
         async move {
             yield_now().await;
             self.0.propose(command, id, reach).await
         }
     }
 
-    fn query<Q: Query>(&self, consistency: Consistency, query: Q) -> impl Answer<Q::Reply> {
+    fn query<Q: Query>(&self, consistency: Consistency, query: Q) -> impl StoreFuture<Q::Reply> {
         async move {
             yield_now().await;
             self.0.query(consistency, query).await
@@ -52,7 +52,7 @@ impl ReplicatedState for Yielding {
 }
 
 /// Checks the arguments before each change, as the system does.
-impl WriteGuard for Given {
+impl WriteGuard for CallArguments {
     fn check_write(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async { self.check() })
     }
@@ -107,7 +107,7 @@ impl Mount {
         path: &str,
         arguments: Value,
     ) -> Result<Reply, Failure> {
-        let given = Arc::new(Given::new(path, arguments.as_object().unwrap().clone()));
+        let given = Arc::new(CallArguments::new(path, arguments.as_object().unwrap().clone()));
         let rows = Rows::new(self.store.clone(), Cipher::new(&self.key)).of_mount("id");
         let arguments = given.arguments();
         let (options, now_ms) = (&*self.options, self.now_ms);

@@ -1,0 +1,66 @@
+//! The exit code of each error, and what a user of the command line can do about it.
+
+use net_types::{Exit, Failure};
+
+use crate::{ApiError, ErrorCode};
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        let exit = match error.code {
+            ErrorCode::NotLeader
+            | ErrorCode::NotInitialized
+            | ErrorCode::ServiceUnavailable
+            | ErrorCode::NoQuorum
+            | ErrorCode::AtCapacity
+            | ErrorCode::RateLimited
+            | ErrorCode::PluginLoading => Exit::NotConnected,
+            ErrorCode::Timeout | ErrorCode::SessionExpired => Exit::Timeout,
+            ErrorCode::CapabilityUnavailable
+            | ErrorCode::FeatureDisabled
+            | ErrorCode::Unsupported => Exit::Unavailable,
+            ErrorCode::Unauthorized | ErrorCode::Forbidden => Exit::Denied,
+            ErrorCode::InvalidRequest | ErrorCode::InvalidToken | ErrorCode::TooLarge => {
+                Exit::Usage
+            }
+            ErrorCode::NotFound => Exit::NotFound,
+            ErrorCode::Conflict
+            | ErrorCode::Compacted
+            | ErrorCode::DiskFull
+            | ErrorCode::InternalError => Exit::Failed,
+        };
+        let advice = match error.code {
+            ErrorCode::NotInitialized => {
+                "; add it to one with \"aspen-cli cluster add-learner\" and that cluster's ticket, or \
+                 make it a cluster of its own with \"aspen-cli cluster init\""
+            }
+            ErrorCode::NotLeader => {
+                "; no leader was found. A majority of the voters may be down. Check with \
+                 \"aspen-cli cluster status\" and \"aspen-cli cluster health --node ID\""
+            }
+            ErrorCode::Compacted => "; use a newer revision, or none",
+            ErrorCode::NoQuorum => {
+                "; start them again. If they are lost for good, start a new cluster from a remaining member: \
+                 see \"aspen-node recover --help\""
+            }
+            ErrorCode::Unauthorized => "; pass a token with --token or ASPEN_TOKEN",
+            ErrorCode::Timeout => "; allow more time with --timeout",
+            _ => "",
+        };
+        Self { exit, code: error.code.name(), message: format!("{}{advice}", error.message) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_error_code_has_its_exit_code() {
+        let exits: Vec<_> = ErrorCode::ALL
+            .iter()
+            .map(|code| Failure::from(ApiError::new(*code, "")).exit.code())
+            .collect();
+        // In the order of the codes' numbers.
+        assert_eq!(exits, [6, 6, 6, 9, 6, 5, 5, 2, 2, 2, 6, 7, 1, 3, 1, 7, 9, 9, 1, 6, 6, 1]);
+    }
+}

@@ -1,0 +1,78 @@
+//! The requests that need no right. Each is here with its reason, so that a new one is a decision.
+//!
+//! The test reads the sources, since what a request needs may depend on its fields.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` that only asks about the
+/// mesh is another: its list of rights is empty.
+const ANY_TOKEN: [(&str, &str); 16] = [
+    ("Call", "a ping of a plugin has no data and changes nothing"),
+    ("GetClusterState", "clients must find the members"),
+    ("GetClusterTicket", "the caller has shown the mesh secret, and must follow its changes"),
+    ("GetLeader", "clients must find the leader"),
+    ("GetMembers", "clients must find the members"),
+    ("GetMeshSecret", "it tells which members have the secret, and not the secret"),
+    ("GetMetrics", "counts for monitoring, without keys or values"),
+    ("GetPluginStates", "whether plugins run, without their data"),
+    ("GetRaftMetrics", "the state of consensus, for monitoring"),
+    ("GetStatus", "only without the names of locks, queues and jobs"),
+    ("LeaseList", "ids and times of leases, without their keys"),
+    ("LeaseTimeToLive", "only without the keys of the lease"),
+    ("ListAuthors", "public keys"),
+    ("ListPlugins", "callers must find the plugins and their requests"),
+    ("ServiceList", "names of services; their instances need a right"),
+    ("WhoAmI", "it is about the caller's own token"),
+];
+
+/// Requests that need no capability token.
+const OPEN: [(&str, &str); 7] = [
+    ("CheckToken", "it carries a token for secrets, and only the node's own doors may ask"),
+    ("GetHealth", "load balancers have no token"),
+    ("GetNodeInfo", "a leader asks a node that is to join"),
+    ("GetSealKey", "members ask, and no token may: the handler checks the caller's identity"),
+    ("GetTime", "a client with a wrong clock must learn why its token fails"),
+    ("Ping", "it has no data"),
+    ("SecretsCall", "it carries a token for secrets, and Vault's policies decide"),
+];
+
+/// The files that compare what requests need with what callers may do.
+const GUARDS: [&str; 2] = ["base/auth/src/access.rs", "store/cluster/src/node/auth.rs"];
+
+/// The Rust files below a folder, without those of tests.
+fn sources(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let is_skipped = |path: &Path| ["tests", "target"].iter().any(|name| path.ends_with(name));
+    let files = |path: PathBuf| if path.is_dir() { sources(&path) } else { vec![path] };
+    let files = paths.filter(|path| !is_skipped(path)).flat_map(files);
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
+}
+
+/// The names of the types whose declarations contain a text, in their order.
+fn declaring(text: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for path in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")) {
+        if GUARDS.iter().any(|guard| path.ends_with(guard)) {
+            continue;
+        }
+        let source = fs::read_to_string(&path).unwrap();
+        let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut name = "";
+        for line in code.lines().map(str::trim).filter(|line| !line.starts_with("//")) {
+            if let Some(rest) = line.strip_prefix("pub struct ").or(line.strip_prefix("impl ")) {
+                name = rest.split(|letter: char| !letter.is_alphanumeric()).next().unwrap();
+            }
+            names.extend(line.contains(text).then(|| name.to_owned()));
+        }
+    }
+    names.sort();
+    names
+}
+
+#[test]
+fn each_request_that_needs_no_right_has_a_reason() {
+    let advice = "declare the rights that the request needs, or list it here with its reason";
+    assert_eq!(declaring("Needs::AnyToken"), ANY_TOKEN.map(|(name, _)| name), "{advice}");
+    assert_eq!(declaring("Needs::Open"), OPEN.map(|(name, _)| name), "{advice}");
+}

@@ -1,0 +1,293 @@
+//! How a database and the files of teams divide one disk.
+//!
+//! The *room* is what they can have together: the free bytes, and the bytes that they use. Other programs' files
+//! are not part of it, so a large disk that is nearly full counts as a small one.
+//!
+//! Blobs, logs and caches of a team count for one share. A team may grow until it has some times what stays free
+//! for teams, as in "Dynamic queue length thresholds" (Choudhury and Hahne, 1998). So there is nothing to
+//! configure, and a further team always finds room.
+//!
+//! Invariants: however much teams store, [`Room::limit`] stays the same, and that much stays free; teams leave a
+//! reserve for files of no team.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use net_types::{NodeId, lock};
+use thiserror::Error;
+
+use crate::DiskUsage;
+use crate::limits::{
+    COPY_SHARE_FACTOR, DATABASE_LOG_BYTES, DATABASE_LOG_PARTS, DATABASE_ROOM_PARTS,
+    NEW_SHARE_FACTOR, TEAM_RESERVE_PARTS,
+};
+
+/// Tells the team of a node that stores something; `None` for administrators and members.
+pub type Teams = Arc<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
+
+/// The hash of a team's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TeamId(pub [u8; 32]);
+
+impl TeamId {
+    /// The id of the team with this name.
+    pub fn of(name: &str) -> Self {
+        Self(*blake3::hash(name.as_bytes()).as_bytes())
+    }
+}
+
+/// Why a team needs more room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    /// For data that it sends.
+    New,
+    /// For a copy of data that another node has accepted. Copies have more room, so that a team with a full
+    /// share still gets lost copies replaced.
+    Copy,
+}
+
+impl Growth {
+    /// How much more a team may take, if it has `used` and `free` is free for all teams. Any unit will do.
+    pub fn left(self, used: u64, free: u64) -> u64 {
+        let factor = match self {
+            Self::New => NEW_SHARE_FACTOR,
+            Self::Copy => COPY_SHARE_FACTOR,
+        };
+        free.saturating_mul(factor).saturating_sub(used) / (factor + 1)
+    }
+}
+
+/// A team has used its share of a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{team} has {} MiB there, and {} MiB are free for all teams", used_bytes >> 20, free_bytes >> 20)]
+pub struct ShareFull {
+    /// The owner of the share.
+    pub team: String,
+    /// Bytes that it has.
+    pub used_bytes: u64,
+    /// Bytes that are free for all teams.
+    pub free_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Sums {
+    teams: BTreeMap<TeamId, u64>,
+    /// The bytes of all accounts.
+    accounts: u64,
+    /// The part of all sums that is still being written, and so still seems free.
+    pending: u64,
+}
+
+impl Sums {
+    fn change(&mut self, team: TeamId, before: u64, now: u64) {
+        let sum = (self.teams.remove(&team).unwrap_or(0) + now).saturating_sub(before);
+        if sum > 0 {
+            self.teams.insert(team, sum);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    wanted_bytes: AtomicU64,
+    blob_bytes: Arc<AtomicU64>,
+    /// A folder of the disk, if accounts have limits.
+    folder: Option<PathBuf>,
+    sums: Mutex<Sums>,
+}
+
+/// The room on one disk. Clones are handles of the same room.
+#[derive(Clone, Debug, Default)]
+pub struct Room(Arc<Shared>);
+
+impl Room {
+    /// A room whose accounts have limits, on the disk of a folder. The default room only counts them.
+    pub fn with_shares(folder: PathBuf) -> Self {
+        Self(Arc::new(Shared { folder: Some(folder), ..Shared::default() }))
+    }
+
+    /// Whether accounts have limits.
+    pub fn has_shares(&self) -> bool {
+        self.0.folder.is_some()
+    }
+
+    /// Sets the bytes that the database gets on a disk that is large enough.
+    pub fn ask_for(&self, bytes: u64) {
+        self.0.wanted_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes that all blobs take of the disk, of teams and of no team. Their store keeps it up to date.
+    pub fn blob_bytes(&self) -> &Arc<AtomicU64> {
+        &self.0.blob_bytes
+    }
+
+    fn file_bytes(&self) -> u64 {
+        self.0.blob_bytes.load(Ordering::Relaxed) + lock(&self.0.sums).accounts
+    }
+
+    /// The bytes that the database may store, of which it has stored some.
+    pub fn limit(&self, disk: DiskUsage, stored_bytes: u64) -> u64 {
+        let own = disk.available_bytes.saturating_add(stored_bytes);
+        let room = own.saturating_add(self.file_bytes());
+        let share = room.min(disk.total_bytes) / DATABASE_ROOM_PARTS;
+        // Other files may have taken what teams have left.
+        share.min(own / 3 * 2).min(self.0.wanted_bytes.load(Ordering::Relaxed))
+    }
+
+    /// The disk as files see it. They leave one and a half times the limit, since a database has its own rows
+    /// beside the data, and room for its log.
+    pub fn for_files(&self, disk: DiskUsage) -> DiskUsage {
+        let log = DATABASE_LOG_BYTES.min(disk.total_bytes / DATABASE_LOG_PARTS);
+        let left = self.limit(disk, 0) / 2 * 3 + log;
+        DiskUsage { available_bytes: disk.available_bytes.saturating_sub(left), ..disk }
+    }
+
+    /// The part of `free` bytes that teams may use, if blobs have `blob_bytes`.
+    pub fn for_teams(&self, free: u64, blob_bytes: u64) -> u64 {
+        let sums = lock(&self.0.sums);
+        let free = free.saturating_sub(sums.pending);
+        free.saturating_sub((free + blob_bytes + sums.accounts) / TEAM_RESERVE_PARTS)
+    }
+
+    /// The bytes that a team has.
+    pub fn used(&self, team: TeamId) -> u64 {
+        lock(&self.0.sums).teams.get(&team).copied().unwrap_or(0)
+    }
+
+    /// Notes that some blobs of a team had `before` bytes, and have `now`.
+    pub fn count(&self, team: TeamId, before: u64, now: u64) {
+        lock(&self.0.sums).change(team, before, now);
+    }
+
+    /// Takes bytes from the free room until the result is dropped, which is when the disk shows them as used.
+    pub fn pending(&self, bytes: u64) -> Pending {
+        lock(&self.0.sums).pending += bytes;
+        Pending { room: self.clone(), bytes }
+    }
+
+    /// An empty account for some files of a team.
+    pub fn account(&self, team: &str) -> Account {
+        Account { room: self.clone(), id: TeamId::of(team), team: team.to_owned(), bytes: 0 }
+    }
+}
+
+/// Bytes that are counted, and not written yet.
+#[derive(Debug)]
+#[must_use = "the bytes are pending until this is dropped"]
+pub struct Pending {
+    room: Room,
+    bytes: u64,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        lock(&self.room.0.sums).pending -= self.bytes;
+    }
+}
+
+/// Files that count for the share of a team until this is dropped, such as the files of one log.
+#[derive(Debug)]
+pub struct Account {
+    room: Room,
+    team: String,
+    id: TeamId,
+    bytes: u64,
+}
+
+impl Account {
+    /// Notes the bytes that the files take now. Returns their growth.
+    pub fn set(&mut self, bytes: u64) -> Pending {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        let mut sums = lock(&self.room.0.sums);
+        sums.change(self.id, before, bytes);
+        sums.accounts = sums.accounts + bytes - before;
+        drop(sums);
+        self.room.pending(bytes.saturating_sub(before))
+    }
+
+    /// The bytes that were noted last.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The bytes that the team may still take, if these are at least `more`. Asks the system for the disk's
+    /// usage; a disk that does not answer is taken to have room, since writes will tell.
+    pub fn check(&self, more: u64, growth: Growth) -> Result<u64, ShareFull> {
+        let disk = self.room.0.folder.as_deref().and_then(|folder| DiskUsage::of(folder).ok());
+        disk.map_or(Ok(u64::MAX), |disk| self.check_on(disk, more, growth))
+    }
+
+    fn check_on(&self, disk: DiskUsage, more: u64, growth: Growth) -> Result<u64, ShareFull> {
+        let blob_bytes = self.room.0.blob_bytes.load(Ordering::Relaxed);
+        let free_bytes = self.room.for_teams(self.room.for_files(disk).spare_bytes(), blob_bytes);
+        let used_bytes = self.room.used(self.id);
+        match growth.left(used_bytes, free_bytes) {
+            left if left >= more => Ok(left),
+            _ => Err(ShareFull { team: self.team.clone(), used_bytes, free_bytes }),
+        }
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        drop(self.set(0));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn blobs_neither_shrink_the_limit_nor_take_its_room() {
+        for (total_bytes, free) in
+            [(200 * MIB, 170 * MIB), (20 * GIB, 19 * GIB), (500 * GIB, 8 * GIB), (1 << 40, 1 << 40)]
+        {
+            let (room, mut disk) =
+                (Room::default(), DiskUsage { total_bytes, available_bytes: free });
+            room.ask_for(8 * GIB);
+            let (limit, blob) = (room.limit(disk, 0), free / 1_000);
+            while room.for_files(disk).spare_bytes() >= blob {
+                disk.available_bytes -= blob;
+                room.blob_bytes().fetch_add(blob, Ordering::Relaxed);
+            }
+            assert!(disk.available_bytes < free / 4 * 3, "blobs have room on {disk:?}");
+            assert_eq!((limit, room.limit(disk, 0)), ((free / 5).min(8 * GIB), limit));
+            assert!(disk.available_bytes > limit + 3 * disk.low_bytes(), "{disk:?}");
+            let taken = DiskUsage { available_bytes: MIB, ..disk };
+            assert!(room.limit(taken, 0) < MIB, "room that others have taken is not promised");
+        }
+    }
+
+    /// Grows an account by single MiB while it may. Its growth stays pending, so the disk stays the same.
+    fn fill(account: &mut Account, disk: DiskUsage, growth: Growth) -> Vec<Pending> {
+        let grow = || {
+            account.check_on(disk, MIB, growth).ok()?;
+            Some(account.set(account.bytes() + MIB))
+        };
+        std::iter::from_fn(grow).collect()
+    }
+
+    #[test]
+    fn all_accounts_of_a_team_have_one_share() {
+        let (room, disk) =
+            (Room::default(), DiskUsage { total_bytes: 4 * GIB, available_bytes: 4 * GIB });
+        let all = room.for_files(disk).spare_bytes();
+        let percent = |account: &Account| (account.bytes() * 100).div_ceil(all);
+        let [mut first, mut second, mut other] = ["a", "a", "b"].map(|team| room.account(team));
+        let mut pending = fill(&mut first, disk, Growth::New);
+        assert!((65..=72).contains(&percent(&first)), "{}", percent(&first));
+        assert_eq!(fill(&mut second, disk, Growth::New).len(), 0);
+        pending.extend(fill(&mut second, disk, Growth::Copy));
+        assert!(second.bytes() > 0, "copies have more room");
+        pending.extend(fill(&mut other, disk, Growth::New));
+        assert!(percent(&other) >= 5, "{}", percent(&other));
+        drop((first, second, pending));
+        assert_eq!((room.used(TeamId::of("a")), room.file_bytes()), (0, other.bytes()));
+    }
+}

@@ -1,0 +1,207 @@
+//! What a node does for operators: it obeys the admin log, and writes down what it does itself.
+//!
+//! Invariant: nothing that a node does waits for its note in a log. The log may have no majority at the
+//! moment when a daemon must be stopped.
+
+use std::future::Future;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use net_node::MeshNode;
+use net_node::wall_clock;
+use net_reconcile::Reconciler;
+use net_redex::{
+    ADMIN_LOG, Audit, Authority, EntryCheck, Logs, LogsError, NOTES_LOG, ReadAuthority, Settings,
+};
+use net_types::{UnixMillis, lock};
+use net_wire::schema::Wire;
+use rand_core::{OsRng, RngCore};
+use tokio::sync::{mpsc, watch};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use crate::client::AdminLog;
+use crate::follower::Follower;
+use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_REMAINING, MAX_WAITING_NOTES};
+use crate::record::{Command, Entry, MeshKey, Remaining, Statement};
+
+/// First wait until something is tried again, and the longest.
+pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Time between two looks at what a node in maintenance still has.
+const LOOK: Duration = Duration::from_millis(500);
+/// Time in which a report is read again.
+const READ_TIME: Duration = Duration::from_secs(30);
+/// Time for each answer while a merge waits for the admin log. The merge's own calls end after five seconds.
+const AUTHORITY_TIME: Duration = Duration::from_secs(3);
+
+/// Names what a node has not given away yet, such as `daemon resize`, each with the reason.
+pub type RemainingWork =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<(String, String)>> + Send>> + Send + Sync>;
+
+/// Follows the admin log for a node until this is dropped.
+#[must_use = "the node follows the admin log until this is dropped"]
+pub struct Operators {
+    shared: SharedState,
+    tasks: Vec<AbortHandle>,
+    reporter: Option<AbortHandle>,
+}
+
+impl Drop for Operators {
+    fn drop(&mut self) {
+        self.tasks.iter().chain(&self.reporter).for_each(AbortHandle::abort);
+    }
+}
+
+/// What the tasks share.
+#[derive(Clone)]
+struct SharedState {
+    node: MeshNode,
+    logs: Logs,
+    reconciler: Reconciler,
+    mesh: MeshKey,
+    /// Until when this node is to be empty, while it is in maintenance and has not reported.
+    due: watch::Sender<Option<UnixMillis>>,
+    /// What this node says for the log of notes and for the admin log, in order.
+    notes: mpsc::Sender<Statement>,
+    reports: mpsc::Sender<Statement>,
+    /// When it said the last thing.
+    last_ms: Arc<Mutex<u64>>,
+}
+
+fn short(text: &str) -> String {
+    text[..text.floor_char_boundary(MAX_ADMIN_TEXT_BYTES)].to_owned()
+}
+
+impl Operators {
+    /// Follows the log of a mesh, and tells `reconciler` what operators want of its nodes. The node remembers
+    /// that in `file` for its next start.
+    pub fn start(node: &MeshNode, logs: &Logs, reconciler: &Reconciler, file: PathBuf) -> Self {
+        let (notes, waiting_notes) = mpsc::channel(MAX_WAITING_NOTES);
+        let (reports, waiting_reports) = mpsc::channel(MAX_WAITING_NOTES);
+        let shared = SharedState {
+            node: node.clone(),
+            logs: logs.clone(),
+            reconciler: reconciler.clone(),
+            mesh: MeshKey::of(node),
+            due: watch::Sender::default(),
+            notes,
+            reports,
+            last_ms: Arc::default(),
+        };
+        let SharedState { logs, reconciler, mesh, due, .. } = shared.clone();
+        let (own, paused, standing) =
+            (node.node_id(), reconciler.pause(), watch::Sender::default());
+        let follower = Follower { own, logs, reconciler, mesh, due, standing };
+        follower.remember(&file);
+        let changes = follower.standing.subscribe();
+        let tasks = vec![
+            tokio::spawn(follower.clone().keep(file, changes)).abort_handle(),
+            tokio::spawn(follower.follow(paused)).abort_handle(),
+            tokio::spawn(shared.clone().write(NOTES_LOG, waiting_notes)).abort_handle(),
+            tokio::spawn(shared.clone().write(ADMIN_LOG, waiting_reports)).abort_handle(),
+        ];
+        Self { shared, tasks, reporter: None }
+    }
+
+    /// Accepts only entries with a valid signature for the mesh of a node, also those of newer programs.
+    pub fn entry_check(node: &MeshNode) -> EntryCheck {
+        let mesh = MeshKey::of(node);
+        Arc::new(move |event| {
+            Entry::from_newer(event.clone()).is_ok_and(|it| it.verify(mesh).is_ok())
+        })
+    }
+
+    /// Reads from the admin log itself who may change the mesh. What a node obeys may be out of date.
+    pub fn authority(node: &MeshNode) -> ReadAuthority {
+        let node = node.clone();
+        Arc::new(move |logs| {
+            let node = node.clone();
+            Box::pin(async move {
+                let mut log = AdminLog::open(&node, &logs, AUTHORITY_TIME).await?;
+                log.read().await?;
+                let now = wall_clock();
+                let admin = log.admin().at(now);
+                let operators = admin.operators().keys().cloned().collect();
+                Ok(Authority { operators, freeze: admin.conditions(now).0.freeze })
+            })
+        })
+    }
+
+    /// Has the node say in the log when it has given everything away for a maintenance, or what it could not.
+    pub fn report(&mut self, remains: RemainingWork) {
+        let reporter = tokio::spawn(self.shared.clone().report(remains)).abort_handle();
+        if let Some(old) = self.reporter.replace(reporter) {
+            old.abort();
+        }
+    }
+
+    /// Notes what another node or a program has had this node do, such as `stopped the daemon resize`. Does not
+    /// wait.
+    pub fn notes(&self) -> Audit {
+        let shared = self.shared.clone();
+        Arc::new(move |by, text| shared.say(Command::Note { by: by.0, text: short(&text) }))
+    }
+}
+
+impl SharedState {
+    /// Says something as this node, once the log takes it.
+    fn say(&self, command: Command) {
+        // Others take only what is newer than the last statement.
+        let mut last_ms = lock(&self.last_ms);
+        *last_ms = wall_clock().0.max(*last_ms + 1);
+        let (node, nonce) = (self.node.node_id().0, OsRng.next_u64());
+        let queue =
+            if matches!(command, Command::Note { .. }) { &self.notes } else { &self.reports };
+        let statement = Statement { at_ms: *last_ms, nonce, node, command };
+        if let Err(error) = queue.try_send(statement) {
+            tracing::warn!(target: "net::operators", %error, "a note for the audit was dropped");
+        }
+    }
+
+    /// Appends what this node says, in order. Tries again until the log takes it.
+    async fn write(self, log: &str, mut notes: mpsc::Receiver<Statement>) {
+        while let Some(statement) = notes.recv().await {
+            let mut backoff = net_types::Backoff::new(PAUSES);
+            while let Err(error) = self.append(log, &statement).await {
+                tracing::debug!(target: "net::operators", log, %error, "a log takes no notes yet");
+                tokio::time::sleep(backoff.pause()).await;
+            }
+        }
+    }
+
+    async fn append(&self, log: &str, statement: &Statement) -> Result<(), LogsError> {
+        let log = self.logs.open_or_create(log, Settings::default()).await?;
+        let sign = |domain, message: &[u8]| self.node.sign(domain, message);
+        let entry = statement.seal(self.mesh, self.node.entity_id(), sign);
+        log.append(entry.to_bytes()).await.map(drop)
+    }
+
+    /// Reports how each maintenance of this node begins.
+    async fn report(self, remains: RemainingWork) {
+        let mut due = self.due.subscribe();
+        loop {
+            if due.wait_for(Option::is_some).await.is_err() {
+                return;
+            }
+            // The maintenance may have ended while the node was off.
+            let conditions = self.reconciler.current_conditions().await;
+            let Some(until) = *due.borrow() else { continue };
+            let remaining = remains().await;
+            if !remaining.is_empty() && wall_clock() < until {
+                tokio::time::sleep(LOOK).await;
+                continue;
+            }
+            let remaining = remaining.iter().take(MAX_REMAINING);
+            let frozen = conditions.freeze.as_ref().map(ToString::to_string);
+            let remaining = remaining.map(|(what, why)| Remaining {
+                what: short(what),
+                why: short(frozen.as_ref().unwrap_or(why)),
+            });
+            self.say(Command::Drained { remaining: remaining.collect() });
+            // It is read here again. Until then, there is nothing new to say.
+            let _ = timeout(READ_TIME, due.wait_for(Option::is_none)).await;
+        }
+    }
+}

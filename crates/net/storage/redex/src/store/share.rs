@@ -1,0 +1,112 @@
+//! The share of a team in this node's disk, as one replica uses it.
+//!
+//! A log counts for the team that created it. A log of an administrator has a share of its own, since any team
+//! may get the right to append to it. Files grow by whole segments, so only an append that needs one is checked.
+//!
+//! Invariant: the mesh's own logs count for no team, and are never refused.
+
+use net_disk::limits::TEAM_RESERVE_PARTS;
+use net_disk::{Account, Growth, Pending, Room};
+use net_log::Log;
+use net_node::NodeId;
+
+use super::disk::Done;
+use crate::limits::{LOG_SEGMENT_BYTES, MAX_LOGS};
+use crate::{LogsError, Manifest};
+
+/// A new segment takes at most one of so many parts of the rest of a share, so that other logs find room too.
+const SEGMENT_PARTS: u64 = 4;
+
+/// The name of the share that a log counts for.
+fn owner(log: &Manifest) -> Option<String> {
+    match &log.team {
+        _ if log.name.starts_with("sys/") => None,
+        Some(team) => Some(team.clone()),
+        None => Some(format!("the log {}", log.name)),
+    }
+}
+
+/// Fails unless a team has room for one more replica, if the node has `all` replicas, and the team has `own`.
+pub(super) fn check_new(
+    (room, node): (&Room, NodeId),
+    log: &Manifest,
+    growth: Growth,
+    (own, all): (usize, usize),
+) -> Result<(), LogsError> {
+    let Some(team) = log.team.as_ref().filter(|_| room.has_shares()) else { return Ok(()) };
+    let most = MAX_LOGS as u64;
+    let free = (most - most / TEAM_RESERVE_PARTS).saturating_sub(all as u64);
+    if growth.left(own as u64, free) == 0 {
+        return Err(LogsError::ShareFull(format!(
+            "node {node} takes no more logs of {team}, which has {own} there. Remove logs with `log rm`"
+        )));
+    }
+    check(&room.account(team), node, LOG_SEGMENT_BYTES, growth).map(drop)
+}
+
+fn check(account: &Account, node: NodeId, bytes: u64, growth: Growth) -> Result<u64, LogsError> {
+    account.check(bytes, growth).map_err(|full| {
+        LogsError::ShareFull(format!(
+            "a share of the disk of node {node} is full: {full}. Drop events with `log trim`, remove logs or \
+             blobs of the team, or enlarge the disk"
+        ))
+    })
+}
+
+/// Counts the files of one replica.
+pub(crate) struct Share {
+    account: Option<Account>,
+    node: NodeId,
+    /// The segments that the log had begun at the last count.
+    segments: u64,
+    /// Growth that the disk does not show until the entry with this index is written.
+    pending: Vec<(u64, Pending)>,
+}
+
+impl Share {
+    pub(super) fn new(room: &Room, node: NodeId, manifest: &Manifest, log: &Log<Done>) -> Self {
+        let account = owner(manifest).map(|team| room.account(&team));
+        let mut share = Self { account, node, segments: 0, pending: Vec::new() };
+        share.count(log);
+        share.pending.clear();
+        share
+    }
+
+    /// Fails if entries with these payloads need a segment, and the share has no room for it.
+    pub(super) fn check(
+        &self,
+        log: &Log<Done>,
+        payload_bytes: impl Iterator<Item = usize>,
+        growth: Growth,
+    ) -> Result<(), LogsError> {
+        let Some(account) = &self.account else { return Ok(()) };
+        let Some(bytes) = log.overflow(payload_bytes) else { return Ok(()) };
+        let left = check(account, self.node, bytes, growth);
+        // Votes and trims begin segments too, and are never refused.
+        log.limit_segments(left.as_ref().map_or(0, |left| left / SEGMENT_PARTS));
+        left.map(drop)
+    }
+
+    /// Counts the files, if the log has begun a segment.
+    pub(super) fn count_growth(&mut self, log: &Log<Done>) {
+        if log.counters().segments != self.segments {
+            self.count(log);
+        }
+    }
+
+    /// Counts the files.
+    pub(super) fn count(&mut self, log: &Log<Done>) {
+        self.segments = log.counters().segments;
+        let Some(account) = &mut self.account else { return };
+        let (before, now) = (account.bytes(), log.disk_bytes());
+        let growth = account.set(now);
+        if now > before {
+            self.pending.push((log.last().map_or(0, |id| id.index), growth));
+        }
+    }
+
+    /// Notes that the entries up to an index are written.
+    pub(super) fn note_written(&mut self, index: u64) {
+        self.pending.retain(|(needed, _)| *needed > index);
+    }
+}

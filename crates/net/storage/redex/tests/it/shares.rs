@@ -1,0 +1,72 @@
+//! Logs within the shares of their teams.
+
+use bytes::Bytes;
+use net_disk::{Room, TeamId};
+use net_redex::{LogsError, Position, Settings};
+
+use crate::mesh::{Mesh, read, until};
+
+/// More than any share of any disk.
+const ALL: u64 = 1 << 60;
+
+/// Starts a member again with a room that has shares.
+async fn with_shares(mesh: &mut Mesh, at: usize) -> Room {
+    mesh.stop(at).await;
+    mesh.options.room = Room::with_shares(mesh.folder(at));
+    mesh.start_member(at).await;
+    std::mem::take(&mut mesh.options.room)
+}
+
+/// Needs a segment of its own.
+fn large_event() -> Bytes {
+    vec![7; 5 << 20].into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
+    let mut mesh = Mesh::start(1).await;
+    let room = with_shares(&mut mesh, 0).await;
+    let create =
+        async |team, name| mesh.logs(0).for_team(team).create(name, Settings::replicas(1)).await;
+    let (own, team) = (create(Some("a"), "own").await.unwrap(), TeamId::of("a"));
+    own.append(large_event()).await.unwrap();
+    assert!(room.used(team) > 5 << 20, "{}", room.used(team));
+
+    room.count(team, 0, ALL);
+    assert!(matches!(own.append(large_event()).await, Err(LogsError::ShareFull(_))));
+    assert!(matches!(create(Some("a"), "more").await, Err(LogsError::ShareFull(_))));
+    assert_eq!(read(&own, Position::Start).await.len(), 1);
+    for (team, name) in [(Some("b"), "other"), (None, "of-no-team")] {
+        create(team, name).await.unwrap().append(large_event()).await.unwrap();
+    }
+    assert!(room.used(TeamId::of("the log of-no-team")) > 5 << 20);
+
+    room.count(team, ALL, 0);
+    assert_eq!(own.append(large_event()).await, Ok(1));
+    mesh.logs(0).remove("own").await.unwrap();
+    until("the room of a removed log returns", async || room.used(team) == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
+    let mut mesh = Mesh::start(3).await;
+    let logs = mesh.logs(0).for_team(Some("a"));
+    logs.create("x", Settings::replicas(3)).await.unwrap();
+    mesh.wait_for_replicas(0, "x", 3).await;
+    // A restart leaves the lead to another member.
+    mesh.stop(2).await;
+    let log = mesh.log(0, "x").await;
+    log.append(large_event()).await.unwrap();
+    mesh.options.room = Room::with_shares(mesh.folder(2));
+    let (room, team) = (mesh.options.room.clone(), TeamId::of("a"));
+    room.count(team, 0, ALL);
+    mesh.start_member(2).await;
+    until("the fault", async || mesh.has_fault(2, "this replica stays behind")).await;
+    assert_eq!(read(&mesh.log(2, "x").await, Position::Start).await.len(), 1);
+
+    room.count(team, ALL, 0);
+    let has_all =
+        async || log.status().await.is_ok_and(|it| it.replicas.iter().all(|it| it.next == 1));
+    until("the replica has caught up", has_all).await;
+    until("the fault ends", async || !mesh.has_fault(2, "stays behind")).await;
+}

@@ -6,9 +6,9 @@
 //!
 //! ```no_run
 //! # async fn example(client: aspen_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-//! use aspen_logs::{ClusterLogs, Want};
+//! use aspen_logs::{ClusterLogs, Intent};
 //!
-//! let logs = ClusterLogs::open(&client, vec![Want::Write { prefix: "clicks".parse()? }]).await?;
+//! let logs = ClusterLogs::open(&client, vec![Intent::Write { prefix: "clicks".parse()? }]).await?;
 //! logs.open("clicks").await?.append("a").await?;
 //! # Ok(())
 //! # }

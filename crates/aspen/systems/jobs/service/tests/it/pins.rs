@@ -2,7 +2,6 @@
 
 use aspen_api::codec::Wire;
 use aspen_api::{Request, RequestVisitor};
-use data_encoding::HEXLOWER;
 
 /// Samples of the requests of a crate. As a visitor it checks that each request has one.
 #[derive(Default)]
@@ -12,7 +11,7 @@ fn hex<T: Wire>(value: &T) -> String {
     let bytes = value.to_bytes();
     assert_eq!(T::from_bytes(bytes.clone()).unwrap().to_bytes(), bytes);
     (0..bytes.len()).for_each(|end| assert!(T::from_bytes(bytes.slice(..end)).is_err()));
-    HEXLOWER.encode(&bytes)
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl Pins {

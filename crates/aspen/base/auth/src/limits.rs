@@ -8,8 +8,8 @@ pub const MAX_FACT_NAME_BYTES: usize = 64;
 pub const MAX_FACT_VALUE_BYTES: usize = 1 << 10;
 /// Hands that a token may go through.
 pub const MAX_DELEGATION_DEPTH: u8 = 8;
-/// Ids by which one token can be revoked: its own, one for each hand, and the id of its issuer's key. Each costs
-/// a read of the store for each request.
+/// Ids by which one token can be revoked: its own, one for each hand, and the id of its issuer's key. Each
+/// costs a read of the store for each request.
 pub const MAX_CHAIN_IDS: usize = MAX_DELEGATION_DEPTH as usize + 2;
 /// Bytes of the name of a policy.
 pub const MAX_POLICY_NAME_BYTES: usize = 128;

@@ -69,7 +69,8 @@ pub struct Site {
     pub guarded_store: AnyStore,
     /// The blobs that the members store for each other. They answer once the node has started.
     pub blobs: Blobs,
-    /// The room on this node's disk. Count the files of a team in an account, so that they stay within its share.
+    /// The room on this node's disk. Count the files of a team in an account, so that they stay within its
+    /// share.
     pub room: Room,
     /// A runtime with several threads, beside the thread of consensus and the mesh. Doors and
     /// [`Part::work`](crate::Part::work) run on it. Requests from the mesh do not: spawn their long work here.

@@ -9,7 +9,8 @@
 //! site.update(request_id, |txn| async move { .. }).await?;   a change that depends on rows (Txn)
 //! ```
 //!
-//! A table with [columns](Table::columns) can also be read by its [readers](Table::readers), through [`requests`].
+//! A table with [columns](Table::columns) can also be read by its [readers](Table::readers), through
+//! [`requests`].
 //!
 //! Invariants: each key belongs to one table and names one row; a transaction commits only if no row that it
 //! has read has changed; reading a damaged row by its key fails, while scans and watches skip and log it.

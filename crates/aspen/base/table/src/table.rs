@@ -105,7 +105,7 @@ impl<K, V> Table<K, V> {
         Self { name, pattern, encode, decode, blobs: None, columns: &[], readers }
     }
 
-    /// Declares all that readers see of a row. Nobody can read a table without columns. Never show a secret,
+    /// Declares all that readers see of a row. A table without columns cannot be read. Never show a secret,
     /// its salt or its hash, or data that needs another right than the table's.
     ///
     /// Closures need the types of the table: write `Table::<K, V>::new(..)`.

@@ -146,7 +146,8 @@ pub(crate) struct NodeArguments {
     /// Reject requests without a token.
     #[arg(long, env = "ASPEN_REQUIRE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
     require_token_auth: Option<bool>,
-    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen-cli token keys` lists]
+    /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen-cli token keys`
+    /// lists]
     #[arg(long, env = "ASPEN_TRUSTED_ROOT_KEY", value_delimiter = ',')]
     trusted_root_key: Option<Vec<String>>,
     /// Write a token with all rights to this file, unless the file exists.

@@ -1,14 +1,14 @@
 //! How a database and the files of teams divide one disk.
 //!
-//! The *room* is what they can have together: the free bytes, and the bytes that they use. Other programs' files
-//! are not part of it, so a large disk that is nearly full counts as a small one.
+//! The *room* is what they can have together: the free bytes, and the bytes that they use. Other programs'
+//! files are not part of it, so a large disk that is nearly full counts as a small one.
 //!
-//! Blobs, logs and caches of a team count for one share. A team may grow until it has some times what stays free
-//! for teams, as in "Dynamic queue length thresholds" (Choudhury and Hahne, 1998). So there is nothing to
+//! Blobs, logs and caches of a team count for one share. A team may grow until it has some times what stays
+//! free for teams, as in "Dynamic queue length thresholds" (Choudhury and Hahne, 1998). So there is nothing to
 //! configure, and a further team always finds room.
 //!
-//! Invariants: however much teams store, [`Room::limit`] stays the same, and that much stays free; teams leave a
-//! reserve for files of no team.
+//! Invariants: however much teams store, [`Room::limit`] stays the same, and that much stays free; teams leave
+//! a reserve for files of no team.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

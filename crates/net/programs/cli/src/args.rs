@@ -71,7 +71,8 @@ pub(crate) struct Cli {
     /// other node of the mesh, by the name of its machine or the beginning of its id
     #[arg(long, global = true, value_name = "NODE")]
     pub(crate) node: Option<String>,
-    /// Time to wait for answers [default: 10s; 30s for subscribers of `pub`; 60s for daemons; no limit for tool calls]
+    /// Time to wait for answers [default: 10s; 30s for subscribers of `pub`; 60s for daemons; no limit for tool
+    /// calls]
     #[arg(long, global = true, value_parser = parse_time)]
     pub(crate) timeout: Option<Duration>,
     /// Print JSON; errors go to stderr as JSON

@@ -1,5 +1,5 @@
-//! The smallest system: it counts the visits of repositories. It shows what a new system needs, and is part of tests
-//! only. Its probe is `visits.sh`.
+//! The smallest system: it counts the visits of repositories. It shows what a new system needs, and is part of
+//! tests only. Its probe is `visits.sh`.
 
 use std::sync::Arc;
 

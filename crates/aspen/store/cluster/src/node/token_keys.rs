@@ -31,7 +31,7 @@ impl ClusterNode {
         let catch_up = async {
             self.learn_keys(Consistency::Linearizable, Until::Current).await;
             lock(&self.0.issuers).is_complete = true;
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             biased;

@@ -1,7 +1,8 @@
 //! Counts the forge's files on this node for the shares of teams.
 //!
 //! A cache counts for the group of its repository, with the bytes of the repository's packs. A push counts for
-//! the team of its token while it is checked. Both are copies of blobs, so they have the larger share of copies.
+//! the team of its token while it is checked. Both are copies of blobs, so they have the larger share of
+//! copies.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -61,7 +61,7 @@ impl Completion for Done {
         match (self, result) {
             (Self::News(news, what), Ok(())) => drop(news.send(what)),
             (Self::News(news, _), Err(error)) => {
-                drop(news.send(ReplicaInput::Failed(error.to_string())))
+                drop(news.send(ReplicaInput::Failed(error.to_string())));
             }
             (Self::Idle(done), _) => drop(done.send(())),
         }

@@ -1,7 +1,8 @@
 //! The share of a team in this node's disk, as one replica uses it.
 //!
 //! A log counts for the team that created it. A log of an administrator has a share of its own, since any team
-//! may get the right to append to it. Files grow by whole segments, so only an append that needs one is checked.
+//! may get the right to append to it. Files grow by whole segments, so only an append that needs one is
+//! checked.
 //!
 //! Invariant: the mesh's own logs count for no team, and are never refused.
 

@@ -70,7 +70,7 @@ pub(super) async fn admin(client: &Client, command: OfNode) -> Result<(), Failur
 pub(super) async fn ice(client: &Client, command: Signed<IceCommand>) -> Result<(), Failure> {
     let logs = open(client).await?;
     let (mesh, printer) = command.shared.reach(client, logs.gate()).await?;
-    Ok(run_ice(&mesh, &command.signer()?, &command.shared.command, &printer).await?)
+    run_ice(&mesh, &command.signer()?, &command.shared.command, &printer).await
 }
 
 pub(super) async fn operator(
@@ -79,11 +79,11 @@ pub(super) async fn operator(
 ) -> Result<(), Failure> {
     let logs = open(client).await?;
     let (mesh, printer) = command.shared.reach(client, logs.gate()).await?;
-    Ok(run_operator(&mesh, &command.signer()?, &command.shared.command, &printer).await?)
+    run_operator(&mesh, &command.signer()?, &command.shared.command, &printer).await
 }
 
 pub(super) async fn audit(client: &Client, command: Audit) -> Result<(), Failure> {
     let logs = open(client).await?;
     let (mesh, printer) = command.globals.reach(client, logs.gate()).await?;
-    Ok(run_audit(&mesh, &command.options, &printer).await?)
+    run_audit(&mesh, &command.options, &printer).await
 }

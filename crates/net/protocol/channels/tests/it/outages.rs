@@ -128,11 +128,16 @@ fn outages_of_minutes_lose_nothing_however_many_there_are() {
         for _ in 0..5 {
             // The subscriber may be cut off again before it has everything.
             for (is_cut, most) in [(true, 700), (false, 140)] {
+                let count = 1 + net.rng().below(most);
+                // Outages add up if no retry falls between them, and a channel waits only for so long.
+                let absence = pause * (published + count - program(&net).accounted()) as u32;
+                if is_cut && absence + MINUTES > CHANNEL_ABSENCE {
+                    net.run_until(MINUTES, |net| program(net).accounted() == published).unwrap();
+                }
                 match is_cut {
                     true => net.network().isolate(addr(2)),
                     false => net.network().rejoin(addr(2)),
                 }
-                let count = 1 + net.rng().below(most);
                 publish(&mut net, channel, b"event", count, pause);
                 published += count;
             }

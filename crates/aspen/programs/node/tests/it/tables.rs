@@ -108,8 +108,8 @@ fn no_table_shows_a_secret() {
     for line in [
         "secret put hunter2 password=hunter2",
         "kv set hunter2 hunter2",
-        "job submit mail --data hunter2",
-        "job schedule daily --every 10h --type mail --data hunter2",
+        r#"job submit mail --data "hunter2""#,
+        r#"job schedule daily --every 10h --type mail --data "hunter2""#,
         "counter add visits 7",
         "lock acquire door --holder ann --ttl 1h",
     ] {

@@ -235,7 +235,8 @@ impl Ground {
         let lifetime = Lifetime::Lease { lease_id };
         self.fill(LEASED_KEYS, &Bytes::from_static(b"v"), lifetime).await;
         self.client.send(LeaseRevoke { lease_id }).await.unwrap();
-        self.until_below("aspen_kv_keys", 1.0).await;
+        // The cluster has a row for each of its three members.
+        self.until_below("aspen_kv_keys", 4.0).await;
     }
 }
 

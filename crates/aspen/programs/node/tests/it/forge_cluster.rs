@@ -195,7 +195,7 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
         (cli.run(&["cluster", "change-membership", "--force", &ids[0], &ids[1]]).code == 0)
             .then_some(())
     });
-    until("the end of the old member's tokens", || (!can_push(&unlisted)).then_some(()));
+    until("a push after the removal", || can_push(&unlisted).then_some(()));
     assert!(can_push(&alice) && can_push(&bob[0]));
 
     assert_eq!(cli.json(&["--token", &alice, "repo", "revoke", "bob"]).refusal().1, "FORBIDDEN");
@@ -206,12 +206,16 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
     cli.json(&["token", "revoke", &alice]).json();
     assert_eq!(cli.json(&["repo", "tokens"]).json()["count"], 1);
 
-    // A node that has not caught up answers 503. After a 401, git would erase the saved password.
+    // A node that has not caught up answers 503 to an unknown key. After a 401, git would erase the saved
+    // password.
+    let key = folder.path().join("unknown_key").display().to_string();
+    std::fs::write(&key, "ab".repeat(32)).unwrap();
+    let unknown = cli.run(&["token", "create", "--key-file", &key, "--capability", "repo-write:"]);
     second.kill();
     third.kill();
     let third = start(&folder, "3", &[]);
     let address = url(&third, APP, &carol);
-    let refused = work.refused(&["push", &address, "main"]);
+    let refused = work.refused(&["push", &url(&third, APP, unknown.text().trim()), "main"]);
     assert!(refused.contains("has not caught up"), "{refused}");
     let _second = start(&folder, "2", &[]);
     until("the node to catch up", || {

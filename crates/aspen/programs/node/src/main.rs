@@ -22,6 +22,7 @@ mod settings;
 mod settings_file;
 mod status;
 mod systems;
+mod tables;
 mod ticket_file;
 
 use std::io::Write;

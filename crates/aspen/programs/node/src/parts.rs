@@ -133,6 +133,7 @@ impl Parts {
         let site = site(&settings, &identity, &mesh, &node, pool);
         let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
         all.part.join(clients.part(&site));
+        all.part.join(crate::tables::part(&site));
         let WebPart { part, pages: part_pages, doors: part_doors } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         let whole = Arc::new(StatusService::default());

@@ -3,7 +3,6 @@
 mod forge;
 #[cfg(test)]
 mod reserved_keys;
-mod tables;
 #[cfg(test)]
 mod visits;
 
@@ -43,7 +42,6 @@ systems! {
     aspen_etcd::part,
     aspen_vault::part,
     aspen_dns_server::part,
-    tables::part,
     #[cfg(test)]
     visits::part,
 }

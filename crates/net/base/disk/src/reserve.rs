@@ -267,6 +267,10 @@ impl DiskFile for BackedFile {
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+
+    fn release(&self, offset: u64) -> io::Result<()> {
+        self.file.release(offset)
+    }
 }
 
 #[cfg(test)]

@@ -147,8 +147,8 @@ impl Room {
     /// The part of `free` bytes that teams may use, if blobs have `blob_bytes`.
     pub fn for_teams(&self, free: u64, blob_bytes: u64) -> u64 {
         let sums = lock(&self.0.sums);
-        let free = free.saturating_sub(sums.pending);
-        free.saturating_sub((free + blob_bytes + sums.accounts) / TEAM_RESERVE_PARTS)
+        let reserve = (free + blob_bytes + sums.accounts) / TEAM_RESERVE_PARTS;
+        free.saturating_sub(reserve + sums.pending)
     }
 
     /// The bytes that a team has.
@@ -281,7 +281,7 @@ mod tests {
         let percent = |account: &Account| (account.bytes() * 100).div_ceil(all);
         let [mut first, mut second, mut other] = ["a", "a", "b"].map(|team| room.account(team));
         let mut pending = fill(&mut first, disk, Growth::New);
-        assert!((65..=72).contains(&percent(&first)), "{}", percent(&first));
+        assert!((64..=72).contains(&percent(&first)), "{}", percent(&first));
         assert_eq!(fill(&mut second, disk, Growth::New).len(), 0);
         pending.extend(fill(&mut second, disk, Growth::Copy));
         assert!(second.bytes() > 0, "copies have more room");

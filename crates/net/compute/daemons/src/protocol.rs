@@ -165,7 +165,7 @@ pub struct DaemonInfo {
     pub name: String,
     /// Its identity, which signs its history.
     pub identity: String,
-    /// See [`NewDaemon`].
+    /// The program and the logs of the daemon.
     pub settings: NewDaemon,
     /// The program that handles its events now.
     pub program: String,

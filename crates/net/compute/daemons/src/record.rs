@@ -23,7 +23,7 @@ record! {
 
     /// A log, whatever other logs have its name before or later.
     pub struct LogId {
-        /// See [`net_redex::Log::id`].
+        /// Tells the log from an earlier log of its name.
         pub id: String [MAX_TEXT_BYTES],
     }
 
@@ -87,7 +87,7 @@ record! {
     pub struct Saved {
         /// All that the history has said, in short.
         pub spec: Spec,
-        /// See [`Record::Claimed`].
+        /// The number of the latest [`Record::Claimed`].
         pub incarnation: u64,
         /// Node id of the host, unless the daemon was released.
         pub host: Option<u64>,

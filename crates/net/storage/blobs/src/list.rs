@@ -41,7 +41,7 @@ record! {
 
     /// All entries of a folder. Folders come before what is in them, and files in the order of their contents.
     pub struct List {
-        /// See [`Entry`].
+        /// The files, folders and links.
         pub entries: Vec<Entry> [MAX_FOLDER_ENTRIES],
     }
 }

@@ -159,7 +159,7 @@ pub(crate) struct State<D> {
     /// Bytes that a new segment has at most, unless it is frugal or its first record needs more.
     pub segment_limit: u64,
     /// The first segment of this opening. The unused ends of earlier ones take no room.
-    first_opened: u64,
+    pub first_opened: u64,
     /// Whether new segments are small, since the disk is almost full.
     pub is_frugal: bool,
     /// The first failed write.

@@ -310,7 +310,10 @@ impl<D> Files<'_, D> {
     fn retire(&self, segment: &Segment) {
         let disk = &*self.shared.disk;
         let name = file_name(segment.sequence);
-        let is_reused = segment.capacity == self.shared.options.segment_bytes
+        // The end of a segment of an earlier opening may have been given back.
+        let is_whole = segment.sequence >= self.shared.lock().first_opened;
+        let is_reused = is_whole
+            && segment.capacity == self.shared.options.segment_bytes
             && disk.open(SPARE_NAME).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let result = if is_reused { disk.rename(&name, SPARE_NAME) } else { disk.remove(&name) };
         // Durable one by one, oldest first: a crash must not leave a hole in the sequence.

@@ -84,7 +84,7 @@ pub struct Manifest {
     /// see each other, the older one counts.
     #[serde(default)]
     pub created_ms: u64,
-    /// See [`Settings`].
+    /// The number of replicas, and how long events are kept.
     pub settings: Settings,
     /// The id of the list of names in which it was created.
     #[serde(default, skip_serializing_if = "String::is_empty")]

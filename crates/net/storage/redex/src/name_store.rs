@@ -25,7 +25,7 @@ pub trait NameStore: Send + Sync + 'static {
     fn changes(&self, since: u64, waits: bool) -> BoxFuture<'_, Result<NameChanges, LogsError>>;
 }
 
-/// See [`NameStore::changes`].
+/// Changes of the list of names, as [`NameStore::changes`] returns them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NameChanges {
     /// The version that the names have after these changes.

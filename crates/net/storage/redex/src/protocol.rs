@@ -204,7 +204,7 @@ pub(crate) struct Recover {
 /// A log in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
-    /// See [`Manifest`].
+    /// The name, members and settings of the log.
     pub manifest: Manifest,
     /// Node id of the leader, if one is known.
     pub leader: Option<u64>,
@@ -234,12 +234,15 @@ impl LogSummary {
     }
 }
 
+/// The role of a follower that stays behind, since the share of its log is full on its node.
+pub(crate) const SHARE_FULL: &str = "share full";
+
 /// A replica's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// Its node id.
     pub node: u64,
-    /// `leader`, `follower`, `candidate`, `catching up`, `failed`, `damaged` or `unreachable`.
+    /// `leader`, `follower`, `candidate`, `catching up`, `share full`, `failed`, `damaged` or `unreachable`.
     pub role: String,
     /// Sequence number after its newest event.
     pub next: u64,

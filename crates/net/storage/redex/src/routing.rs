@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::iter;
 use net_node::NodeId;
 use net_types::lock;
@@ -16,9 +16,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::logs::{ASKED, SEARCH_TIME};
 use crate::names::NAMES;
-use crate::protocol::{Append, Inspect, LogSummary, LogsResult, ReplicaReport, Trim};
+use crate::protocol::{Append, Inspect, LogSummary, LogsResult, ReplicaReport, SHARE_FULL, Trim};
 use crate::{Appended, Logs, LogsError, gateway};
 
+/// Time that replicas have to say why a request has failed.
+const EXPLAIN_TIME: Duration = Duration::from_secs(1);
 /// Time after its start in which a node may not have heard of all others.
 const SETTLE_TIME: Duration = Duration::from_millis(1_500);
 /// Time that others have to answer once a replica is found: one that knows a leader, and one that may be stale.
@@ -275,6 +277,22 @@ impl Logs {
         }
     }
 
+    /// Says why no replica has confirmed a request.
+    async fn explain_timeout(&self, name: &str, id: &str, members: &[NodeId]) -> LogsError {
+        let wanted = Inspect { log: name.to_owned(), log_id: id.to_owned() };
+        let inspect = |member: &NodeId| timeout(EXPLAIN_TIME, self.inspect(*member, &wanted));
+        let seen = join_all(members.iter().map(inspect)).await;
+        let mut replicas = seen.into_iter().filter_map(|seen| Some(seen.ok()?.ok()??.1));
+        LogsError::Timeout(match replicas.find(|replica| replica.role == SHARE_FULL) {
+            Some(full) => format!(
+                "the share of the log {name:?} is full on node {}, so too few replicas take events. Drop events \
+                 with `log trim`, or enlarge that disk",
+                NodeId(full.node)
+            ),
+            None => format!("no replica leads the log {name:?} yet"),
+        })
+    }
+
     /// Asks the leader of a log, which may change meanwhile.
     pub(crate) async fn lead(
         &self,
@@ -345,7 +363,7 @@ impl Logs {
                         ))
                     }
                     Some(LogsError::NotLeader { .. }) | None => {
-                        LogsError::Timeout(format!("no replica leads the log {name:?} yet"))
+                        self.explain_timeout(name, id, &known.members).await
                     }
                     Some(LogsError::NotFound { .. }) => self.explain(name, id).await,
                     Some(error) => error,

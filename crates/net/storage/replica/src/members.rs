@@ -41,7 +41,7 @@ record! {
     pub struct Members {
         /// How new this is.
         pub epoch: Epoch,
-        /// See [`Stage`].
+        /// How far a change of the members has come.
         pub stage: Stage,
         /// Those that decide.
         pub voters: Vec<NodeId> [MAX_MEMBERS],

@@ -3,6 +3,7 @@
 mod delete;
 mod hex;
 mod import;
+mod ranges;
 mod scan;
 mod show;
 mod transaction;

@@ -282,3 +282,30 @@ fn a_key_with_a_time_to_live_goes_by_itself() {
     until("the end of the key", || cli.run(&["kv", "get", "k"]).stdout.is_empty().then_some(()));
     assert_eq!(cli.run(&["kv", "get", "kept"]).text(), "v");
 }
+
+#[test]
+fn commands_without_a_prefix_leave_out_the_rows_of_systems() {
+    let folder = TempDir::new().unwrap();
+    let node = crate::cluster::start(&folder, "1", &[]);
+    let (cli, mut keys) = (Cli::of(&node), ["A", "a", "b", "z"]);
+    for key in keys {
+        assert_eq!(cli.run(&["kv", "set", key, "v"]).code, 0);
+    }
+    for order in [&[][..], &["--reverse"]] {
+        let (mut found, mut more) = (Vec::new(), Vec::new());
+        loop {
+            let more_words: Vec<&str> = more.iter().map(String::as_str).collect();
+            let page =
+                cli.json(&[&["kv", "scan", "--limit", "1"], order, &more_words].concat()).json();
+            found.push(page["entries"][0]["key"].as_str().unwrap().to_owned());
+            let Some(token) = page["continuation_token"].as_str() else { break };
+            more = vec![format!("--token={token}")];
+        }
+        assert_eq!(found, keys);
+        keys.reverse();
+    }
+    let of_systems = || cli.json(&["kv", "count", "_sys:"]).json()["count"].as_u64().unwrap();
+    assert!(of_systems() > 0);
+    assert_eq!(cli.json(&["kv", "delete", "", "--prefix", "--yes"]).json()["deleted"], 4);
+    assert!(of_systems() > 0);
+}

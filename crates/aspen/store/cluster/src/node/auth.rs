@@ -61,9 +61,9 @@ pub struct Permit {
     pub reach: Option<KeySet>,
     /// Its rights over named things, `None` for all.
     pub rights: Option<Arc<[NamedRight]>>,
-    /// See [`Verified::chain`].
+    /// The ids of the token and of all that it derives from. Revoking any of them ends it.
     pub tokens: Vec<TokenId>,
-    /// See [`Verified::team`].
+    /// The team whose shares the caller uses; `None` for an administrator.
     pub team: Option<String>,
 }
 

@@ -133,9 +133,19 @@ async fn build(
     let applied = Arc::new(AppliedState::new(&store, trigger, config.history, started_at)?);
     let listener = applied.clone();
     store.listen(move |header, batch| listener.note(header, batch, clock.now()));
-    let differences = Mutex::default();
-    let consensus =
-        Consensus { config, raft, log, store, applied, peers, greeter, started_at, differences };
+    let (differences, runtime) = (Mutex::default(), tokio::runtime::Handle::current());
+    let consensus = Consensus {
+        config,
+        raft,
+        log,
+        store,
+        applied,
+        peers,
+        greeter,
+        started_at,
+        runtime,
+        differences,
+    };
     Ok((Arc::new(consensus), service))
 }
 

@@ -133,12 +133,14 @@ impl<T: Send + Sync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
         loop {
             // Asked for before the look, so that no change falls between the two.
             let changed = self.shared.changed.notified();
+            // Read first: another thread may send a last value, and drop its sender.
+            let has_senders = self.shared.senders.load(Ordering::Acquire) > 0;
             let version = self.shared.version.load(Ordering::Acquire);
             if version != self.seen {
                 self.seen = version;
                 return Ok(());
             }
-            if self.shared.senders.load(Ordering::Acquire) == 0 {
+            if !has_senders {
                 return Err(RecvError(()));
             }
             changed.await;

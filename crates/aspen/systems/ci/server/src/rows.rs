@@ -98,9 +98,9 @@ record! {
 
     /// A run without its summary.
     pub struct Details {
-        /// See [`Run`].
+        /// The faults of the pipeline file.
         pub errors: Vec<FileError> [MAX_PIPELINE_ERRORS],
-        /// See [`Run`].
+        /// The jobs of the run, with their states.
         pub jobs: Vec<RunJob> [MAX_PIPELINE_JOBS],
         /// The rest.
         pub internals: Internals,

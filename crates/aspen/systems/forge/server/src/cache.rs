@@ -162,7 +162,8 @@ pub(crate) async fn sync(
     let refs: Refs = refs.into_iter().map(|row| (row.key.1, row.value.oid)).collect();
     let fetched: u64 = packs.iter().map(|(_, pack)| pack.bytes).sum();
     for (sequence, pack) in packs {
-        let objects = Quarantine::new(&forge, &git).await?;
+        // The cache counts these bytes already.
+        let objects = Quarantine::new(&forge, &Git { team: None, ..git.clone() }).await?;
         objects.fetch(&forge, pack).await?;
         position.last_pack = sequence;
         let position = position.clone();

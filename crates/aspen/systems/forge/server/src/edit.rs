@@ -143,7 +143,8 @@ impl Edit {
 
     pub(crate) fn git(&self) -> Git {
         let folder = self.forge.folder.join(format!("{}.git", self.row.repo.content_id));
-        Git { program: self.forge.program.clone(), folder, quarantine: None }
+        let team = Some(crate::shares::team_of(&self.row.repo.name).into());
+        Git { program: self.forge.program.clone(), folder, quarantine: None, team }
     }
 
     /// Brings the cache to the state that was read.

@@ -27,6 +27,7 @@ use crate::limits::{
 use crate::process::{Allowance, Process, read_up_to};
 use crate::program::{Permit, Program};
 use crate::scrub::Reason;
+use crate::shares::Scratch;
 use crate::{ApiResult, unavailable};
 
 /// Git in one bare repository.
@@ -35,7 +36,9 @@ pub struct Git {
     pub(crate) program: Arc<Program>,
     pub(crate) folder: PathBuf,
     /// The folder that gets new objects in place of the repository.
-    pub(crate) quarantine: Option<PathBuf>,
+    pub(crate) quarantine: Option<Arc<Scratch>>,
+    /// The share that temporary files of the repository count for.
+    pub(crate) team: Option<Arc<str>>,
 }
 
 /// A git command that has not started yet.
@@ -234,7 +237,7 @@ impl GitCall {
 
     /// Starts the command. It takes no turn, and has no limit on its time.
     pub(crate) async fn spawn(&mut self) -> ApiResult<Process> {
-        let Git { program, folder, quarantine } = &self.git;
+        let Git { program, folder, quarantine, .. } = &self.git;
         let mut command = Command::new(program.path().await?);
         command.args(&self.arguments).env_clear();
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path))).env("GIT_DIR", folder);
@@ -242,7 +245,7 @@ impl GitCall {
         command.envs([("GIT_NO_REPLACE_OBJECTS", "1"), ("GIT_LITERAL_PATHSPECS", "1")]);
         command.env("GIT_ALLOC_LIMIT", MAX_GIT_ALLOCATION_BYTES.to_string());
         command.envs(self.variables.iter().cloned());
-        command.envs(quarantine.iter().map(|folder| ("GIT_OBJECT_DIRECTORY", folder)));
+        command.envs(quarantine.iter().map(|folder| ("GIT_OBJECT_DIRECTORY", &folder.path)));
         let stdio = |file: Option<File>| file.map_or_else(Stdio::piped, Stdio::from);
         command.stdin(stdio(self.files.0.take())).stdout(stdio(self.files.1.take()));
         let started = Process::start(&mut command, self.allowance, folder);
@@ -259,8 +262,8 @@ impl GitCall {
         Ok(process)
     }
 
-    /// Runs the command. Its failure is no error. `TOO_LARGE` if its time runs out; `AT_CAPACITY` if too many
-    /// others run.
+    /// Runs the command. Its failure is no error. `TOO_LARGE` if its time or its share runs out; `AT_CAPACITY`
+    /// if too many others run.
     pub async fn run(mut self) -> ApiResult<GitOutput> {
         let _turn = if self.has_turn { None } else { Some(self.git.program.process_turn().await?) };
         let mut process = self.spawn().await?;
@@ -282,7 +285,13 @@ impl GitCall {
         };
         let seconds = self.time.as_secs();
         let late = |_| crate::too_large(format!("git did not finish within {seconds} seconds"));
-        timeout(self.time, finished).await.map_err(late)?.map_err(crate::file_error)
+        let finished =
+            async { timeout(self.time, finished).await.map_err(late)?.map_err(crate::file_error) };
+        let Some(scratch) = &self.git.quarantine else { return finished.await };
+        tokio::select! {
+            output = finished => output,
+            full = scratch.overflow() => Err(full),
+        }
     }
 
     /// The output of the command, which must succeed.

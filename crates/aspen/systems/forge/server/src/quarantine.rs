@@ -10,11 +10,12 @@ use std::time::Duration;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
 use net_blobs::{BlobError, KeepOptions, Part};
-use net_disk::{Account, DiskUsage};
+use net_disk::DiskUsage;
 use tempfile::TempDir;
 
 use crate::limits::{MAX_PUSH_BYTES, PACK_CHECK_BYTES_PER_SECOND, PACK_CHECK_TIME};
 use crate::rows::{BLOB_NAME, PackRow};
+use crate::shares::Scratch;
 use crate::{ApiResult, Forge, Git, file_error, invalid, on_disk, unavailable};
 
 /// Checks objects like `git fsck`, and that all objects exist that they refer to. It tolerates the harmless
@@ -29,8 +30,6 @@ pub(crate) struct Quarantine {
     folder: TempDir,
     /// Writes objects here, and reads them here and in the cache.
     pub(crate) git: Git,
-    /// Counts a pushed pack for the team that sends it.
-    pub(crate) account: Option<Account>,
 }
 
 /// A pack that the cluster has as a blob, and whose row is not written yet.
@@ -71,8 +70,10 @@ impl Quarantine {
             Ok(folder)
         })
         .await?;
-        let git = Git { quarantine: Some(folder.path().to_owned()), ..cache.clone() };
-        Ok(Self { folder, git, account: None })
+        let scratch =
+            Scratch::new(folder.path().to_owned(), &forge.site.room, cache.team.as_deref());
+        let git = Git { quarantine: Some(scratch), ..cache.clone() };
+        Ok(Self { folder, git })
     }
 
     /// The place for a file that git ignores.

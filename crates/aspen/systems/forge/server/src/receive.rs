@@ -17,8 +17,7 @@ use crate::packet::{self, FLUSH, Reader};
 use crate::program::Permit;
 use crate::push::{Command, Push, Report};
 use crate::quarantine::{Quarantine, check_disk_space};
-use crate::shares;
-use crate::{ApiResult, Forge, Person, file_error, invalid, random, too_large, unavailable};
+use crate::{ApiResult, Forge, Git, Person, file_error, invalid, random, too_large, unavailable};
 
 const CAPABILITIES: &str = "report-status delete-refs side-band-64k quiet atomic ofs-delta push-options object-format=sha1 agent=aspen";
 /// Stands for a ref that does not exist.
@@ -104,8 +103,8 @@ async fn spool(
     reader: &mut Reader<impl Stream<Item = ApiResult<Bytes>> + Unpin>,
 ) -> ApiResult<(aspen_forge::RepoId, Option<Quarantine>)> {
     let open = forge.open(name).await?;
-    let mut objects = Quarantine::new(forge, &open.git).await?;
-    objects.account = team.map(|team| forge.site.room.account(team));
+    let git = Git { team: team.map(Arc::from).or(open.git.team.clone()), ..open.git };
+    let objects = Quarantine::new(forge, &git).await?;
     let path = objects.file(Push::PACK);
     let mut file = tokio::fs::File::create(&path).await.map_err(file_error)?;
     let (mut bytes, mut checked) = (0, EMPTY_PACK);
@@ -118,11 +117,7 @@ async fn spool(
             checked = bytes + ROOM_STEP;
             // Git writes the pack once more.
             check_disk_space(&path, checked).map_err(file_error)?;
-            objects
-                .account
-                .as_mut()
-                .map(|account| shares::grow(account, bytes).map(drop))
-                .transpose()?;
+            objects.git.quarantine.iter().try_for_each(|scratch| scratch.count(bytes))?;
         }
         file.write_all(&piece).await.map_err(file_error)?;
     }

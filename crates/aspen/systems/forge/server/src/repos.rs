@@ -111,10 +111,14 @@ impl Forge {
         let mut settings = RepoSettings::default();
         apply(&mut settings, new)?;
         let (_creating, store) = (self.creating.lock().await, &self.site.store);
-        if REPOS.scan().keys(store, MAX_REPOS).await?.len() >= MAX_REPOS {
+        let all = REPOS.scan().keys(store, MAX_REPOS).await?;
+        if all.len() >= MAX_REPOS {
             return Err(too_large(format!(
                 "the cluster has {MAX_REPOS} repositories; remove one first"
             )));
+        }
+        if self.site.room.has_shares() {
+            crate::shares::check_count(name, &all)?;
         }
         let repo = Repo {
             name: name.clone(),

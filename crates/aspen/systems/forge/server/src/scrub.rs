@@ -106,7 +106,12 @@ async fn damage(forge: &Forge, cache: &Path, reason: Reason) -> Option<String> {
     if reason != Reason::GitFailed {
         return None;
     }
-    let git = Git { program: forge.program.clone(), folder: cache.to_owned(), quarantine: None };
+    let git = Git {
+        program: forge.program.clone(),
+        folder: cache.to_owned(),
+        quarantine: None,
+        team: None,
+    };
     let checked =
         git.call(["fsck", "--connectivity-only", "--no-dangling"]).for_packs().run().await;
     let error = checked.map(GitOutput::checked).ok()?.err()?;

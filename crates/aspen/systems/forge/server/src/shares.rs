@@ -1,27 +1,50 @@
 //! Counts the forge's files on this node for the shares of teams.
 //!
-//! A cache counts for the group of its repository, with the bytes of the repository's packs. A push counts for
-//! the team of its token while it is checked. Both are copies of blobs, so they have the larger share of
-//! copies.
+//! A cache counts for the group of its repository, with the bytes of the repository's packs. So do the
+//! temporary files of merges. A push counts for the team of its token while it is checked. All are copies of
+//! blobs or become blobs, so they have the larger share of copies.
 
 use std::collections::HashMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, io};
 
 use aspen_api::ApiError;
+use aspen_forge::limits::MAX_REPOS;
 use aspen_forge::{Repo, RepoName};
 use net_disk::{Account, Growth, Pending, Room};
 use net_types::lock;
 
-use crate::{ApiResult, too_large};
+use crate::{ApiResult, on_disk, too_large};
+
+/// Time between two measurements of a folder that git writes. Git compresses a few MiB meanwhile.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The team that the forge's own packs count for. One token may create many repositories of a group.
 pub(crate) fn team_of(repo: &RepoName) -> String {
-    format!("repositories of {}", repo.as_str().split('/').next().unwrap_or_default())
+    format!("repositories of {}", group(repo))
+}
+
+fn group(repo: &RepoName) -> &str {
+    repo.as_str().split('/').next().unwrap_or_default()
+}
+
+/// `TOO_LARGE` if the group of a new repository has its share of all repositories.
+pub(crate) fn check_count(new: &RepoName, all: &[RepoName]) -> ApiResult<()> {
+    let own = all.iter().filter(|other| group(other) == group(new)).count();
+    match Growth::New.left(own as u64, MAX_REPOS.saturating_sub(all.len()) as u64) {
+        0 if own > 0 => Err(too_large(format!(
+            "the group {} has {own} repositories, its share of the cluster's {MAX_REPOS}; remove one first",
+            group(new)
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Raises an account to so many bytes. `TOO_LARGE` if its share is full.
-pub(crate) fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
+fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
     let full = |full| -> ApiError {
         too_large(format!(
             "a share of this node's disk is full: {full}. Use another member, remove repositories, or enlarge the disk"
@@ -29,6 +52,47 @@ pub(crate) fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
     };
     account.check(bytes.saturating_sub(account.bytes()), Growth::Copy).map_err(full)?;
     Ok(account.set(bytes))
+}
+
+/// A temporary folder whose files count for a team. A few bytes of a push can make git write gigabytes, so
+/// the folder is measured.
+pub(crate) struct Scratch {
+    pub(crate) path: PathBuf,
+    account: Option<Mutex<Account>>,
+}
+
+impl Scratch {
+    pub(crate) fn new(path: PathBuf, room: &Room, team: Option<&str>) -> Arc<Self> {
+        let account = team.filter(|_| room.has_shares()).map(|team| room.account(team).into());
+        Arc::new(Self { path, account })
+    }
+
+    /// Notes that the folder has so many bytes. `TOO_LARGE` if its share is full.
+    pub(crate) fn count(&self, bytes: u64) -> ApiResult<()> {
+        self.account.as_ref().map_or(Ok(()), |account| grow(&mut lock(account), bytes).map(drop))
+    }
+
+    /// Measures the folder until its share is full, and returns that error.
+    pub(crate) async fn overflow(&self) -> ApiError {
+        while self.account.is_some() {
+            tokio::time::sleep(MEASURE_INTERVAL).await;
+            let path = self.path.clone();
+            let bytes = on_disk(move || Ok(folder_bytes(&path))).await;
+            if let Err(error) = bytes.and_then(|bytes| self.count(bytes)) {
+                return error;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+/// What the files below a folder take of the disk. Git renames files meanwhile.
+fn folder_bytes(folder: &Path) -> u64 {
+    let bytes = |entry: io::Result<fs::DirEntry>| {
+        let (entry, found) = entry.and_then(|it| Ok((it.path(), it.metadata()?))).ok()?;
+        Some(if found.is_dir() { folder_bytes(&entry) } else { found.blocks() * 512 })
+    };
+    fs::read_dir(folder).into_iter().flatten().filter_map(bytes).sum()
 }
 
 /// The accounts of all caches, by their folders.
@@ -43,7 +107,7 @@ impl Caches {
     }
 
     fn with<T>(&self, cache: &Path, repo: &Repo, change: impl FnOnce(&mut Account) -> T) -> T {
-        let new = || self.room.account(&team_of(&repo.name));
+        let new = || self.room.account(&format!("caches of {}", group(&repo.name)));
         change(lock(&self.accounts).entry(cache.to_owned()).or_insert_with(new))
     }
 
@@ -65,5 +129,21 @@ impl Caches {
         for cache in missing {
             accounts.remove(&cache);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn one_group_leaves_repositories_to_others() {
+        let name = |text: &str| text.parse::<RepoName>().unwrap();
+        let all: Vec<_> = (0..8_000).map(|number| name(&format!("a/r{number}"))).collect();
+        assert!(check_count(&name("a/new"), &all[1..]).is_ok());
+        assert!(check_count(&name("a/new"), &all).is_err());
+        assert!(check_count(&name("b/new"), &all).is_ok());
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use aspen_api::kv::Consistency;
 use aspen_api::{ErrorCode, KeyValueStore};
 use aspen_blobs::Hold;
 use aspen_forge::RepoName;
@@ -89,11 +90,14 @@ pub(crate) async fn run(forge: Arc<Forge>) {
         }
     };
     let evictions = async {
+        let mut removed = REMOVED.watch(&forge.site.store).consistency(Consistency::Stale);
         loop {
             if let Err(error) = evict(&forge).await {
                 tracing::debug!(%error, "cannot look for the caches of removed repositories");
             }
-            sleep(EVICTION_INTERVAL).await;
+            // Many removals cause one search.
+            sleep(Duration::from_secs(1)).await;
+            let _ = tokio::time::timeout(EVICTION_INTERVAL, removed.changed()).await;
         }
     };
     let removals = forge.site.while_leading(|_| async {

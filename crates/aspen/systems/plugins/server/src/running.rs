@@ -300,7 +300,22 @@ impl Running {
         if changes.is_empty() {
             return Ok(());
         }
-        let mut new = self.registrations.borrow().clone();
+        // Several instances may register at once.
+        let mut result = Ok(());
+        self.registrations.send_if_modified(|old| match Self::changed(old.clone(), changes) {
+            Ok(new) => std::mem::replace(old, new) != *old,
+            Err(error) => {
+                result = Err(error);
+                false
+            }
+        });
+        result
+    }
+
+    fn changed(
+        mut new: Registrations,
+        changes: Vec<Registration>,
+    ) -> Result<Registrations, CallError> {
         for change in changes {
             match change {
                 Registration::Schedule(timer) => drop(new.timers.insert(timer.name.clone(), timer)),
@@ -317,12 +332,7 @@ impl Running {
                 return Err(CallError { code, message });
             }
         }
-        self.registrations.send_if_modified(|old| {
-            let is_new = *old != new;
-            *old = new;
-            is_new
-        });
-        Ok(())
+        Ok(new)
     }
 
     /// Says why a call failed, and notes it.

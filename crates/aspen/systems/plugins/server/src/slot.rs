@@ -80,7 +80,7 @@ impl Slot {
             state: Mutex::new((State::Loading, String::new())),
             tried: Mutex::default(),
         });
-        tokio::spawn(slot.clone().keep(site));
+        site.node.pool.spawn(slot.clone().keep(site.clone()));
         slot
     }
 
@@ -116,6 +116,8 @@ impl Slot {
 
     /// The plugin's status.
     pub(crate) fn status(&self, name: &str) -> PluginStatus {
+        // Read first: the state is written before `tried`, on another thread.
+        let is_settled = *lock(&self.tried) == *self.wanted.borrow();
         let (mut state, mut reason) = lock(&self.state).clone();
         if let Some(Err(why)) = self.running().map(|running| running.health.borrow().clone())
             && state == State::Ready
@@ -133,7 +135,7 @@ impl Slot {
             version: shown.as_ref().map_or_else(String::new, |one| one.manifest.version.clone()),
             wasm_hash: shown.map_or_else(String::new, |one| one.wasm_hash),
             state,
-            is_settled: *lock(&self.tried) == *self.wanted.borrow(),
+            is_settled,
             reason,
             counts: self.counts.listed(),
         }

@@ -30,7 +30,7 @@ use crate::limits::{
 };
 use crate::names::Names;
 use crate::places::{count_events, first_event, locate, next_event};
-use crate::protocol::{Append, LogSummary, Position, ReplicaReport};
+use crate::protocol::{Append, LogSummary, Position, ReplicaReport, SHARE_FULL};
 use crate::{Appended, EntryCheck, LogsError, Manifest, admin};
 
 /// Time that a log has to write what is queued when it is closed.
@@ -358,6 +358,7 @@ impl ReplicaHandle {
         match (&view.fault, view.is_late) {
             (Some(_), _) => "failed".to_owned(),
             (None, true) => "catching up".to_owned(),
+            (None, false) if view.share_fault.is_some() => SHARE_FULL.to_owned(),
             (None, false) => view.role.name().to_owned(),
         }
     }

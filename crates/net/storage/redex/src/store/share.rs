@@ -1,13 +1,13 @@
 //! The share of a team in this node's disk, as one replica uses it.
 //!
-//! A log counts for the team that created it. A log of an administrator has a share of its own, since any team
-//! may get the right to append to it. Files grow by whole segments, so only an append that needs one is
-//! checked.
+//! A log counts for the team that created it. The logs of administrators have one share together, since any
+//! team may get the right to append to them, and each of them gets a part of it by the same rule. Files grow by
+//! whole segments, so only the first append into each segment is checked.
 //!
 //! Invariant: the mesh's own logs count for no team, and are never refused.
 
 use net_disk::limits::TEAM_RESERVE_PARTS;
-use net_disk::{Account, Growth, Pending, Room};
+use net_disk::{Account, Growth, Pending, Room, ShareFull};
 use net_log::Log;
 use net_node::NodeId;
 
@@ -18,12 +18,15 @@ use crate::{LogsError, Manifest};
 /// A new segment takes at most one of so many parts of the rest of a share, so that other logs find room too.
 const SEGMENT_PARTS: u64 = 4;
 
+/// The share of all logs without a team.
+const ADMINISTRATORS: &str = "logs of administrators";
+
 /// The name of the share that a log counts for.
 fn owner(log: &Manifest) -> Option<String> {
     match &log.team {
         _ if log.name.starts_with("sys/") => None,
         Some(team) => Some(team.clone()),
-        None => Some(format!("the log {}", log.name)),
+        None => Some(ADMINISTRATORS.to_owned()),
     }
 }
 
@@ -42,22 +45,27 @@ pub(super) fn check_new(
             "node {node} takes no more logs of {team}, which has {own} there. Remove logs with `log rm`"
         )));
     }
-    check(&room.account(team), node, LOG_SEGMENT_BYTES, growth).map(drop)
+    room.account(team)
+        .check(LOG_SEGMENT_BYTES, growth)
+        .map(drop)
+        .map_err(|full| refusal(node, &full))
 }
 
-fn check(account: &Account, node: NodeId, bytes: u64, growth: Growth) -> Result<u64, LogsError> {
-    account.check(bytes, growth).map_err(|full| {
-        LogsError::ShareFull(format!(
-            "a share of the disk of node {node} is full: {full}. Drop events with `log trim`, remove logs or \
-             blobs of the team, or enlarge the disk"
-        ))
-    })
+fn refusal(node: NodeId, full: &ShareFull) -> LogsError {
+    LogsError::ShareFull(format!(
+        "a share of the disk of node {node} is full: {full}. Drop events with `log trim`, remove logs or blobs of \
+         the team, or enlarge the disk"
+    ))
 }
 
 /// Counts the files of one replica.
 pub(crate) struct Share {
     account: Option<Account>,
     node: NodeId,
+    /// The name of the log, if it has only a part of its share.
+    part: Option<String>,
+    /// The segments that the log may fill. Votes and trims begin further segments, and are never refused.
+    granted: u64,
     /// The segments that the log had begun at the last count.
     segments: u64,
     /// Growth that the disk does not show until the entry with this index is written.
@@ -67,25 +75,37 @@ pub(crate) struct Share {
 impl Share {
     pub(super) fn new(room: &Room, node: NodeId, manifest: &Manifest, log: &Log<Done>) -> Self {
         let account = owner(manifest).map(|team| room.account(&team));
-        let mut share = Self { account, node, segments: 0, pending: Vec::new() };
+        let part = manifest.team.is_none().then(|| manifest.name.clone());
+        let mut share = Self { account, node, part, granted: 0, segments: 0, pending: Vec::new() };
         share.count(log);
         share.pending.clear();
         share
     }
 
-    /// Fails if entries with these payloads need a segment, and the share has no room for it.
+    /// Fails if entries with these payloads begin to fill a segment, and the share has no room for them.
     pub(super) fn check(
-        &self,
+        &mut self,
         log: &Log<Done>,
         payload_bytes: impl Iterator<Item = usize>,
         growth: Growth,
     ) -> Result<(), LogsError> {
         let Some(account) = &self.account else { return Ok(()) };
-        let Some(bytes) = log.overflow(payload_bytes) else { return Ok(()) };
-        let left = check(account, self.node, bytes, growth);
-        // Votes and trims begin segments too, and are never refused.
+        let (overflow, segments) = (log.overflow(payload_bytes), log.counters().segments);
+        if overflow.is_none() && segments <= self.granted {
+            return Ok(());
+        }
+        let bytes = overflow.unwrap_or(1);
+        let left = account.check(bytes, growth).and_then(|free_bytes| {
+            let (Some(name), used_bytes) = (&self.part, account.bytes()) else {
+                return Ok(free_bytes);
+            };
+            let full = || ShareFull { team: format!("the log {name}"), used_bytes, free_bytes };
+            Some(growth.left(used_bytes, free_bytes)).filter(|left| *left >= bytes).ok_or_else(full)
+        });
         log.limit_segments(left.as_ref().map_or(0, |left| left / SEGMENT_PARTS));
-        left.map(drop)
+        left.map_err(|full| refusal(self.node, &full))?;
+        self.granted = segments + u64::from(overflow.is_some());
+        Ok(())
     }
 
     /// Counts the files, if the log has begun a segment.

@@ -39,7 +39,14 @@ async fn a_full_share_refuses_events_and_logs_of_its_team_alone() {
     for (team, name) in [(Some("b"), "other"), (None, "of-no-team")] {
         create(team, name).await.unwrap().append(large_event()).await.unwrap();
     }
-    assert!(room.used(TeamId::of("the log of-no-team")) > 5 << 20);
+    assert!(room.used(TeamId::of("logs of administrators")) > 5 << 20);
+
+    // A restart begins a segment, as a vote or a trim can. The team must not fill it.
+    mesh.stop(0).await;
+    mesh.options.room = room.clone();
+    mesh.start_member(0).await;
+    let own = mesh.log(0, "own").await;
+    assert!(matches!(own.append("small").await, Err(LogsError::ShareFull(_))));
 
     room.count(team, ALL, 0);
     assert_eq!(own.append(large_event()).await, Ok(1));
@@ -62,6 +69,8 @@ async fn a_follower_with_a_full_share_stays_behind_says_so_and_catches_up() {
     room.count(team, 0, ALL);
     mesh.start_member(2).await;
     until("the fault", async || mesh.has_fault(2, "this replica stays behind")).await;
+    let status = log.status().await.unwrap();
+    assert!(status.replicas.iter().any(|replica| replica.role == "share full"), "{status:?}");
     assert_eq!(read(&mesh.log(2, "x").await, Position::Start).await.len(), 1);
 
     room.count(team, ALL, 0);

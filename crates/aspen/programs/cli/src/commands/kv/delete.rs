@@ -1,12 +1,12 @@
 //! `kv delete --prefix`: many keys, in transactions of bounded size.
 
-use aspen_api::kv::{CountKeys, ScanKeys, ScanResult};
+use aspen_api::kv::{CountKeys, ScanKeys};
 use aspen_api::{ClusterTicket, KeyValueStore, Prefix};
 use aspen_client::Client;
 use clap::Args;
 use serde_json::json;
 
-use super::scan::count_all;
+use super::ranges::{self, Cursor, parts};
 use crate::outcome::{Failure, Outcome};
 
 /// Keys that are named before they are deleted.
@@ -15,7 +15,7 @@ const SHOWN_KEYS: usize = 3;
 /// What else a deletion is told.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteOptions {
-    /// Delete all keys that start with KEY.
+    /// Delete all keys that start with KEY. An empty KEY leaves the rows of the cluster's systems.
     #[arg(long)]
     pub(super) prefix: bool,
     /// Confirm the deletion. Without it, --prefix only says how many keys it would delete.
@@ -26,17 +26,6 @@ pub(crate) struct DeleteOptions {
     dry_run: bool,
 }
 
-/// The first page that shows a key. A page that skips many expired keys may be empty and not the last.
-async fn next_page(client: &Client, request: &ScanKeys) -> Result<ScanResult, Failure> {
-    let mut page = client.send(request.clone()).await?;
-    while page.entries.is_empty() && page.is_truncated() {
-        let (revision, continuation_token) = (page.continues_at(), page.continuation_token);
-        let next = ScanKeys { revision, continuation_token, ..request.clone() };
-        page = client.send(next).await?;
-    }
-    Ok(page)
-}
-
 /// Deletes all keys that start with a prefix, or tells which these are.
 pub(super) async fn prefix(
     client: &Client,
@@ -44,19 +33,20 @@ pub(super) async fn prefix(
     prefix: &Prefix,
     options: &DeleteOptions,
 ) -> Result<Outcome, Failure> {
-    let limit = Some(SHOWN_KEYS as u32);
-    let request = ScanKeys { is_keys_only: true, limit, ..ScanKeys::newest(prefix) };
-    let page = next_page(client, &request).await?;
-    if options.dry_run || (!options.yes && !page.entries.is_empty()) {
-        let keys = CountKeys {
-            range: request.range.clone(),
-            continuation_token: None,
-            consistency: request.consistency,
-            revision: Some(page.revision),
-        };
-        let (count, _) = count_all(client, keys).await?;
-        let first = page.entries.iter().map(|entry| entry.key.to_string());
-        let first: Vec<_> = first.collect();
+    let parts = parts(prefix, prefix.into());
+    let request = ScanKeys { is_keys_only: true, ..ScanKeys::newest(prefix) };
+    let mut cursor = Cursor::new(parts.clone(), request.clone(), None)?;
+    let (mut first, mut revision) = (Vec::new(), None);
+    while first.len() < SHOWN_KEYS
+        && let Some(page) = cursor.next(client, (SHOWN_KEYS - first.len()) as u32).await?
+    {
+        first.extend(page.entries.iter().map(|entry| entry.key.to_string()));
+        revision = Some(page.revision);
+    }
+    if options.dry_run || (!options.yes && !first.is_empty()) {
+        let ScanKeys { range, consistency, .. } = request;
+        let keys = CountKeys { range, continuation_token: None, consistency, revision };
+        let (count, _) = ranges::count(client, parts, keys).await?;
         let named = match first.is_empty() {
             true => String::new(),
             false => format!(", {} among them,", first.join(", ")),
@@ -71,6 +61,9 @@ pub(super) async fn prefix(
         let json = json!({ "status": "dry_run", "count": count, "first": first, "cluster": at });
         return Ok(Outcome::new(json, format!("this would delete {what}")));
     }
-    let deleted = client.delete_all(request.range).await?;
+    let mut deleted = 0;
+    for range in parts {
+        deleted += client.delete_all(range).await?;
+    }
     Ok(Outcome::new(json!({ "deleted": deleted }), format!("{deleted} keys deleted")))
 }

@@ -6,7 +6,6 @@ use std::io::{self, BufWriter, Write};
 
 use aspen_api::kv::{
     Change, ChangesResult, Consistency, CountKeys, KeyValue, Order, ReadChanges, ScanKeys,
-    ScanResult,
 };
 use aspen_api::{Key, KeyRange, Prefix, Revision};
 use aspen_client::Client;
@@ -15,18 +14,19 @@ use clap::Args;
 use net_types::visible;
 use serde_json::{Value, json};
 
+use super::ranges::{self, Cursor, parts};
 use super::show::{entry, existing, pair};
 use crate::options::ReadOptions;
 use crate::outcome::{Exit, Failure, Outcome, Text};
 use crate::values::{json_value, parse_token, shown_value, token_text};
 
 /// Rows of one request. A page with large values has fewer.
-const PAGE_ROWS: u32 = 1_000;
+const PAGE_ROWS: u64 = 1_000;
 
 /// Which keys.
 #[derive(Debug, Args)]
 pub(crate) struct RangeOptions {
-    /// Prefix of the keys [default: all keys]
+    /// Prefix of the keys [default: all keys; scan and count then leave out the rows of the cluster's systems]
     #[arg(default_value = "", hide_default_value = true)]
     pub(super) prefix: Prefix,
     /// First key to include.
@@ -138,44 +138,35 @@ pub(in crate::commands) fn written(result: io::Result<Option<String>>) -> Result
 
 /// Lists keys.
 pub(super) async fn scan(client: &Client, options: ScanOptions) -> Result<Outcome, Failure> {
-    let mut left = if options.all { u64::MAX } else { options.limit };
-    let mut request = ScanKeys {
+    let (mut left, range) =
+        (if options.all { u64::MAX } else { options.limit }, options.range.range()?);
+    let request = ScanKeys {
         order: if options.reverse { Order::Descending } else { Order::Ascending },
         is_keys_only: options.keys_only,
-        continuation_token: options.token.clone(),
         consistency: options.read.consistency.into(),
         revision: options.read.revision,
-        ..ScanKeys::newest(options.range.range()?)
+        ..ScanKeys::newest(range.clone())
     };
-    let mut rows: Option<Rows> = None;
-    loop {
-        request.limit = Some(u32::try_from(left).unwrap_or(PAGE_ROWS).min(PAGE_ROWS));
-        let page = client.send(request.clone()).await?;
-        left -= page.entries.len() as u64;
-        let written_so_far = (|| {
-            let mut out = match rows.take() {
-                Some(rows) => rows,
-                None => Rows::start(options.json, "entries")?,
-            };
-            let is_last = page.continuation_token.is_none() || left == 0;
+    let mut cursor = Cursor::new(parts(&options.range.prefix, range), request, options.token)?;
+    let (mut rows, mut revision) = (None, Revision(0));
+    while left > 0
+        && let Some(page) = cursor.next(client, left.min(PAGE_ROWS) as u32).await?
+    {
+        (left, revision) = (left.saturating_sub(page.entries.len() as u64), page.revision);
+        let out = rows.take().map_or_else(|| Rows::start(options.json, "entries"), Ok);
+        let out = out.and_then(|mut out| {
             for found in &page.entries {
                 out.row(|| line(found, options.keys_only), || json_of(found, options.keys_only))?;
             }
-            match is_last {
-                true => finish(out, &page).map(Some),
-                false => {
-                    rows = Some(out);
-                    Ok(None)
-                }
-            }
-        })();
-        match written_so_far.transpose() {
-            Some(result) => return written(result),
-            None => request.continuation_token = page.continuation_token,
+            Ok(out)
+        });
+        match out {
+            Ok(out) => rows = Some(out),
+            Err(error) => return written(Err(error)),
         }
-        // The token has the revision.
-        request.revision = None;
     }
+    let token = cursor.token(client).await?;
+    written(rows.map_or(Ok(None), |rows| finish(rows, token.as_deref(), revision)))
 }
 
 fn line(found: &KeyValue, is_keys_only: bool) -> String {
@@ -193,13 +184,13 @@ fn json_of(found: &KeyValue, is_keys_only: bool) -> Value {
     shown
 }
 
-fn finish(rows: Rows, last: &ScanResult) -> io::Result<Option<String>> {
-    let token = last.continuation_token.as_deref().map(token_text);
+fn finish(rows: Rows, token: Option<&[u8]>, revision: Revision) -> io::Result<Option<String>> {
+    let token = token.map(token_text);
     let fields = json!({
         "count": rows.count,
         "is_truncated": token.is_some(),
         "continuation_token": token,
-        "revision": last.revision.0,
+        "revision": revision.0,
     });
     rows.finish(&fields)?;
     Ok(token.map(|token| format!("more keys follow: continue with --token {token}")))
@@ -212,24 +203,11 @@ pub(super) async fn count(
     read: &ReadOptions,
 ) -> Result<Outcome, Failure> {
     let (consistency, revision) = (read.consistency.into(), read.revision);
-    let range = range.range()?;
+    let (prefix, range) = (&range.prefix, range.range()?);
+    let parts = parts(prefix, range.clone());
     let first = CountKeys { range, continuation_token: None, consistency, revision };
-    let (count, revision) = count_all(client, first).await?;
+    let (count, revision) = ranges::count(client, parts, first).await?;
     Ok(Outcome::new(json!({ "count": count, "revision": revision.0 }), count.to_string()))
-}
-
-/// Counts the keys of all pages, and tells at which revision.
-pub(super) async fn count_all(
-    client: &Client,
-    first: CountKeys,
-) -> Result<(u64, Revision), Failure> {
-    let (mut count, mut revision) = (0, Revision(0));
-    let mut pages = client.pages(first);
-    while let Some(page) = pages.next().await {
-        let page = page?;
-        (count, revision) = (count + page.count, page.revision);
-    }
-    Ok((count, revision))
 }
 
 /// Which changes are told.

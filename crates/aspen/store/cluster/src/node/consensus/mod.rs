@@ -38,6 +38,8 @@ pub(crate) struct Consensus {
     pub(crate) peers: Arc<Peers>,
     pub(super) greeter: Arc<Greeter>,
     pub(super) started_at: Instant,
+    /// Runs consensus. Work that several callers share runs there too, so that no other runtime delays it.
+    pub(super) runtime: tokio::runtime::Handle,
     /// The keys that name members whose state differs, as of the last look, and how they differ.
     pub(super) differences: Mutex<BTreeMap<Key, String>>,
 }

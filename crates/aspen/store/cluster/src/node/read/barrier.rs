@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use aspen_api::ApiError;
 use net_types::lock;
 use openraft::async_runtime::watch::{Watch, WatchReceiver, WatchSender};
+use tokio::runtime::Handle;
 
 use crate::condition::stopped;
 use crate::runtime::watch::{OrderedWatch, Sender};
@@ -32,7 +33,7 @@ pub(crate) struct Barrier(Arc<Mutex<State>>);
 impl Barrier {
     /// Waits for a round that begins after this call. `confirm` is what a round does; it runs in a
     /// task of its own, so that a read that is given up does not end it for the others.
-    pub(super) async fn wait<F, R>(&self, confirm: F) -> Result<(), ApiError>
+    pub(super) async fn wait<F, R>(&self, runtime: &Handle, confirm: F) -> Result<(), ApiError>
     where
         F: Fn() -> R + Send + Sync + 'static,
         R: Future<Output = Result<(), ApiError>> + Send + 'static,
@@ -44,7 +45,7 @@ impl Barrier {
             (round, !std::mem::replace(&mut state.is_running, true))
         };
         if should_start {
-            tokio::spawn(self.clone().run(confirm));
+            runtime.spawn(self.clone().run(confirm));
         }
         round.wait_until(Option::is_some).await.map_err(|_| stopped())?.unwrap_or(Ok(()))
     }
@@ -99,7 +100,7 @@ mod tests {
                         Ok(())
                     }
                 };
-                barrier.wait(confirm).await
+                barrier.wait(&Handle::current(), confirm).await
             })
         };
         let first: Vec<_> = (0..3).map(|_| read()).collect();
@@ -124,7 +125,8 @@ mod tests {
     async fn all_reads_of_a_round_hear_of_its_failure() {
         let barrier = Barrier::default();
         let fail = || async { Err(ApiError::not_leader(None)) };
-        let (a, b) = tokio::join!(barrier.wait(fail), barrier.wait(fail));
+        let runtime = Handle::current();
+        let (a, b) = tokio::join!(barrier.wait(&runtime, fail), barrier.wait(&runtime, fail));
         assert_eq!(a.unwrap_err().code, ErrorCode::NotLeader);
         assert_eq!(b.unwrap_err().code, ErrorCode::NotLeader);
     }

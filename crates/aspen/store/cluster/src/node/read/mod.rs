@@ -68,7 +68,11 @@ impl Reader {
             Consistency::Lease if self.lease_holds().await? => Ok(()),
             Consistency::Lease | Consistency::Linearizable => {
                 let (consensus, voter_probe) = (self.consensus.clone(), self.voter_probe.clone());
-                self.barrier.wait(move || confirm(consensus.clone(), voter_probe.clone())).await
+                self.barrier
+                    .wait(&self.consensus.runtime, move || {
+                        confirm(consensus.clone(), voter_probe.clone())
+                    })
+                    .await
             }
         }
     }

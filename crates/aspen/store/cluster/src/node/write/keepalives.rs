@@ -42,7 +42,7 @@ impl Keepalives {
         };
         if is_first {
             let (all, proposer) = (self.clone(), proposer.clone());
-            tokio::spawn(async move {
+            proposer.consensus.runtime.clone().spawn(async move {
                 tokio::time::sleep(KEEPALIVE_GATHERING).await;
                 let mut waiting = lock(&all.0).remove(&reach).unwrap_or_default();
                 let most = if reach.is_some() { MAX_JUDGED_LEASES } else { MAX_KEPT_ALIVE };
@@ -57,7 +57,7 @@ impl Keepalives {
     }
 }
 
-async fn renew_all(proposer: &Proposer, reach: Option<KeySet>, waiting: Vec<Waiting>) {
+async fn renew_all(proposer: &Arc<Proposer>, reach: Option<KeySet>, waiting: Vec<Waiting>) {
     let leases = waiting.iter().map(|(lease, _)| *lease).collect();
     let reply = proposer.commit_within(Command::KeepAlive { leases }, None, reach).await;
     for (at, (lease, answer)) in waiting.into_iter().enumerate() {

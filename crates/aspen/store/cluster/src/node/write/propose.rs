@@ -12,6 +12,8 @@ use aspen_kv::{Command, Proposal, Reply};
 use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 use super::group_commit::GroupCommit;
 use super::level::ensure_level;
@@ -28,7 +30,7 @@ const LAST_WAIT: Duration = Duration::from_millis(512);
 
 /// Brings commands into the log.
 pub(crate) struct Proposer {
-    consensus: Arc<Consensus>,
+    pub(super) consensus: Arc<Consensus>,
     condition: Arc<Condition>,
     gate: GroupCommit,
     pace: Mutex<Pace>,
@@ -77,7 +79,7 @@ impl Proposer {
 
     /// Proposes a command of this node, or of a caller who may touch every key.
     pub(crate) async fn commit(
-        &self,
+        self: &Arc<Self>,
         command: Command,
         request_id: Option<RequestId>,
     ) -> Result<Reply, ApiError> {
@@ -92,12 +94,31 @@ impl Proposer {
     /// `SERVICE_UNAVAILABLE` if the node is stopping or no quorum answers it, `DISK_FULL`, and
     /// what the command's own limits say.
     pub(crate) async fn commit_within(
-        &self,
+        self: &Arc<Self>,
         command: Command,
         request_id: Option<RequestId>,
         reach: Option<KeySet>,
     ) -> Result<Reply, ApiError> {
         command.admit()?;
+        let runtime = &self.consensus.runtime;
+        if Handle::current().id() == runtime.id() {
+            return self.commit_here(command, request_id, reach).await;
+        }
+        // A proposal holds a slot of the group commit. On a busy runtime it would keep all others waiting.
+        let (proposer, mut task) = (self.clone(), JoinSet::new());
+        task.spawn_on(
+            async move { proposer.commit_here(command, request_id, reach).await },
+            runtime,
+        );
+        task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(unknown()))
+    }
+
+    async fn commit_here(
+        &self,
+        command: Command,
+        request_id: Option<RequestId>,
+        reach: Option<KeySet>,
+    ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
         self.condition.rooms.get().ensure_for(&command)?;
         if let Some(reply) = self.known_answer(request_id).await {

@@ -10,17 +10,15 @@ use aspen_api::codec::Wire;
 use aspen_api::kv::{KeyValue, ScanKeys, ScanResult};
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ClusterTime, ErrorCode, KeyValueStore, family};
-use aspen_part::{InvalidSetting, Part, Site};
+use aspen_part::{Part, Site};
 use aspen_table::AnyTable;
 use aspen_table::limits::{MAX_EXAMINED_ROWS, MAX_TABLE_PAGE_BYTES};
 use aspen_table::requests::{ListTables, ReadTable, TableInfo, TableList, TablePage, TableRow};
 
 use cursor::{CURSOR_KEY, Cursor};
 
-pub(super) type Settings = ();
-
-pub(super) fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
-    Ok(Part::service(TableService(Arc::new(site.clone()))).tables(&[&CURSOR_KEY]))
+pub(crate) fn part(site: &Site) -> Part {
+    Part::service(TableService(Arc::new(site.clone()))).tables(&[&CURSOR_KEY])
 }
 
 struct TableService(Arc<Site>);

@@ -44,10 +44,9 @@ pub(super) async fn watch(client: &Client, options: WatchOptions) -> Result<Outc
 
 async fn follow(client: &Client, options: WatchOptions) -> Result<Outcome, Failure> {
     let range = options.range.range()?;
-    let from = match options.since {
-        Some(since) => since,
-        None => next_revision(client, range.clone()).await?,
-    };
+    // Also with --since: this request does not wait, so a cluster that is down is noticed within --timeout.
+    let next = next_revision(client, range.clone()).await?;
+    let from = options.since.unwrap_or(next);
     let mut pages = client.pages(ReadChanges {
         consistency: Consistency::Linearizable,
         wait_ms: MAX_WATCH_WAIT.as_millis() as u64,

@@ -151,6 +151,21 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
 
 #[test]
 #[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+fn restarts_take_no_room() {
+    let folder = TempDir::new().unwrap();
+    let disk = SmallDisk::mount(folder.path().join("1"));
+    let free_after_a_write = || {
+        let node = restart(&disk.0);
+        until("a write", || (Cli::of(&node).run(&words("kv set a 1")).code == 0).then_some(()));
+        node.kill();
+        aspen_cluster::disk::DiskUsage::of(&disk.0).unwrap().available_bytes
+    };
+    let [first, .., last] = [(); 4].map(|()| free_after_a_write());
+    assert!(first < last + (1 << 20), "{first} bytes were free, and now {last}");
+}
+
+#[test]
+#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
 fn logs_use_the_share_of_their_team_and_give_it_back() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));

@@ -117,6 +117,8 @@ impl Quarantine {
         let index = self.indexes().map_err(file_error)?.pop();
         let pack =
             index.ok_or_else(|| unavailable("git has written no pack"))?.with_extension("pack");
+        // The pack counts as a blob from here on.
+        self.git.quarantine.iter().try_for_each(|scratch| scratch.count(0))?;
         let (row, hold) = forge.store_pack(&pack, team).await?;
         Ok(NewPack { row, objects: self, hold })
     }

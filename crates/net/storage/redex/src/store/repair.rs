@@ -131,17 +131,21 @@ fn fix_files(
 /// Has a damaged log fixed or got again, until it is started or this node holds it no more.
 pub(super) async fn repair(store: Weak<Store>, id: LogId) {
     let (mut need, mut attempt, mut fault) = (Need::Inspection, 0, None);
+    // Attempts for this need in which a leader has answered.
+    let mut led = 0;
     loop {
         let Some(store) = store.upgrade() else { return };
         let Some(held) = store.get(&id) else { return };
         let next = match &*held {
             Held::Running(handle) => store.close_damaged(&held, handle, attempt).await,
-            Held::Damaged(manifest, ..) => store.fix(&held, manifest, &need, attempt).await,
+            Held::Damaged(manifest, ..) => {
+                store.fix(&held, manifest, &need, (attempt, &mut led)).await
+            }
             Held::Moved(..) => return,
         };
         let Some(next) = next else { return };
         if next != need {
-            (need, attempt) = (next, 0);
+            (need, attempt, led) = (next, 0, 0);
             continue;
         }
         if let Held::Damaged(.., found) = &*held {
@@ -211,7 +215,7 @@ impl Store {
         held: &Arc<Held>,
         manifest: &Manifest,
         need: &Need,
-        attempt: u32,
+        (attempt, led): (u32, &mut usize),
     ) -> Option<Need> {
         self.shared.peers.keep(manifest.members());
         let (found, next) = match need {
@@ -233,8 +237,9 @@ impl Store {
             }
         };
         // Entries that were never committed may differ, so that each replica must have had its turn.
-        let is_tried =
-            matches!(need, Need::Leader(_)) || attempt as usize >= manifest.members.len();
+        // Attempts from before there was a leader do not count: the replica with the entries was away.
+        *led = if found.is_led() { *led + 1 } else { 0 };
+        let is_tried = matches!(need, Need::Leader(_)) || *led >= manifest.members.len();
         if next.as_ref() != Some(need) || !found.is_led() || !is_tried || !self.is_current(held) {
             return next;
         }

@@ -173,7 +173,7 @@ fn logs_use_the_share_of_their_team_and_give_it_back() {
     let flags = [&TIMING[..], &["--enable-token-auth"]].concat();
     let node = Node::start(&disk.0, &flags).unwrap_or_else(|(_, log)| panic!("{log}"));
     let cli = Cli::of(&node);
-    let [shop, other] = ["shop", "other"].map(|team| token(&node, team, &["log-admin:", "job:a."]));
+    let [shop, other] = ["shop", "other"].map(|team| token(&node, team, &["log-full:", "job:a."]));
     let run = |token: &str, line: &str, input: &[u8]| {
         cli.run_with(&[&["--token", token], &words(line)[..]].concat(), input)
     };

@@ -266,10 +266,15 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
         TokenCommand::RevokeKey { key } => {
             client.send(RevokeTokenKey { key }).await?;
             let json = json!({ "status": "success", "key": key.to_string() });
-            Ok(Outcome::new(json, key.to_string()))
+            Ok(Outcome::new(json, key.to_string()).with_note(AFTER_A_THEFT))
         }
     }
 }
+
+/// An administrator's token can create things with credentials of their own.
+const AFTER_A_THEFT: &str = "\
+if the key was stolen, what the thief has created still works. Check `token keys`, `repo tokens`, `s3 key ls`, \
+`hook ls`, `job schedule ls`, `plugin ls`, and the orphan tokens and roles of secrets: see docs/cluster.md";
 
 async fn keys(client: &Client) -> Result<Outcome, Failure> {
     let (mut pages, mut keys) = (client.pages(ListTokenKeys { after: None }), Vec::new());

@@ -14,9 +14,15 @@ impl ClusterNode {
         // A row that ends revokes nothing.
         let watch = Watch::new(AnyStore::new(self.store()), all.into(), |_, item| item.map(drop));
         let mut watch = watch.consistency(Consistency::Stale);
+        let mut is_news = false;
         loop {
             watch.changed().await;
             self.0.revocations.send_replace(());
+            // The log learns of a commit only with its next entry. Without a checkpoint, a member that restarts
+            // without a quorum would accept the token again for stale reads.
+            if std::mem::replace(&mut is_news, true) {
+                self.0.consensus.applied.checkpoint.announce();
+            }
         }
     }
 }

@@ -17,14 +17,18 @@ use crate::registry::INSTANCES;
 pub(crate) type Objects = Table<Key, Bytes>;
 
 pub(crate) const COUNTERS: Objects =
-    Table::raw("counters", "__coord:counter:{}").columns(NUMBER_COLUMNS);
+    Table::with_codec("counters", "__coord:counter:{}", stored, number::<u64>)
+        .columns(NUMBER_COLUMNS);
 pub(crate) const SIGNED_COUNTERS: Objects =
-    Table::raw("signed_counters", "__coord:signed_counter:{}").columns(SIGNED_COLUMNS);
+    Table::with_codec("signed_counters", "__coord:signed_counter:{}", stored, number::<i64>)
+        .columns(SIGNED_COLUMNS);
 pub(crate) const SEQUENCES: Objects =
-    Table::raw("sequences", "__coord:sequence:{}").columns(NUMBER_COLUMNS);
-pub(crate) const LOCKS: Objects = Table::raw("locks", "__coord:lock:{}").columns(HOLDER_COLUMNS);
+    Table::with_codec("sequences", "__coord:sequence:{}", stored, number::<u64>)
+        .columns(NUMBER_COLUMNS);
+pub(crate) const LOCKS: Objects =
+    Table::with_codec("locks", "__coord:lock:{}", stored, record).columns(HOLDER_COLUMNS);
 pub(crate) const ELECTIONS: Objects =
-    Table::raw("elections", "__coord:election:{}").columns(HOLDER_COLUMNS);
+    Table::with_codec("elections", "__coord:election:{}", stored, record).columns(HOLDER_COLUMNS);
 pub(crate) const RWLOCKS: Objects = Table::raw("rwlocks", "__coord:rwlock:{}");
 pub(crate) const SEMAPHORES: Objects = Table::raw("semaphores", "__coord:semaphore:{}");
 pub(crate) const RATE_LIMITERS: Objects = Table::raw("rate_limiters", "__coord:rate_limiter:{}");
@@ -63,6 +67,20 @@ const HOLDER_COLUMNS: &[Column<Key, Bytes>] = &[
         Cell::number(held(record).map(|held| now.date(held.deadline_ms).0))
     }),
 ];
+
+fn stored(value: &Bytes) -> Result<Bytes, String> {
+    Ok(value.clone())
+}
+
+/// Readers of a table must not take a damaged counter for an empty one.
+fn number<T: FromStr>(value: Bytes) -> Result<Bytes, String> {
+    parsed::<T>(&value).map(|_| value).ok_or_else(|| "it is no number".to_owned())
+}
+
+/// Readers of a table must not take a damaged lock for a free one.
+fn record(value: Bytes) -> Result<Bytes, String> {
+    Record::from_bytes(value.clone()).map(|_| value).map_err(|error| error.to_string())
+}
 
 fn parsed<T: FromStr>(value: &[u8]) -> Option<T> {
     str::from_utf8(value).ok()?.parse().ok()

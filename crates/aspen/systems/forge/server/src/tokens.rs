@@ -65,7 +65,7 @@ impl Forge {
             return Err(too_large(format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}")));
         }
         let (id, expires_ms) = (token.id(), (now + ttl_seconds) * 1_000);
-        let listed = ListedToken { id: id.to_string(), holder, capabilities, expires_ms };
+        let listed = ListedToken { id: id.to_string(), issuer, holder, capabilities, expires_ms };
         self.site.store.write(vec![TOKENS.set(&listed.id, &listed)?]).await?;
         Ok(IssuedToken { token: token.to_text(), expires_ms })
     }
@@ -83,11 +83,12 @@ impl Forge {
 
     pub(crate) async fn list_tokens(&self) -> ApiResult<TokenList> {
         let mut tokens = Vec::new();
-        // `token revoke` leaves the row of a token.
+        // `token revoke` and `token revoke-key` leave the row of a token.
         for batch in self.listed(false).await?.chunks(BATCH) {
-            let revoked =
-                rows::revoked(&self.site.store, batch.iter().map(|(id, _)| *id).collect());
-            let valid = batch.iter().zip(revoked.await?).filter(|(_, is_revoked)| !is_revoked);
+            let ids = batch.iter().flat_map(|(id, token)| [*id, TokenId::of_issuer(&token.issuer)]);
+            let revoked = rows::revoked(&self.site.store, ids.collect()).await?;
+            let valid =
+                batch.iter().zip(revoked.chunks(2)).filter(|(_, marks)| !marks.contains(&true));
             tokens.extend(valid.map(|((_, token), _)| token.clone()));
         }
         tokens.sort_by(|one, other| {

@@ -125,6 +125,8 @@ def listing():
 def multipart():
     parts = [os.urandom(5 << 20), os.urandom(6 << 20), b"end"]
     place = {"Bucket": "films", "Key": "parts"}
+    for key in ["a\0b", "a\x01"]:
+        refused("InvalidArgument", s3.create_multipart_upload, Bucket="films", Key=key)
     upload = s3.create_multipart_upload(**place, ContentType="video/y")["UploadId"]
     assert [item["UploadId"] for item in s3.list_multipart_uploads(Bucket="films")["Uploads"]] == [upload]
     tags = []

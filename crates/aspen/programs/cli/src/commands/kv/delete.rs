@@ -15,7 +15,7 @@ const SHOWN_KEYS: usize = 3;
 /// What else a deletion is told.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteOptions {
-    /// Delete all keys that start with KEY. An empty KEY leaves the rows of the cluster's systems.
+    /// Delete all keys that start with KEY. Rows of the cluster's systems stay, unless KEY names them.
     #[arg(long)]
     pub(super) prefix: bool,
     /// Confirm the deletion. Without it, --prefix only says how many keys it would delete.

@@ -1,7 +1,7 @@
 //! The keys of users, without the rows of the cluster's own systems.
 //!
-//! Reserved prefixes cut the keys of users into several ranges. A command without a prefix reads them one after
-//! the other, at one revision.
+//! Reserved prefixes cut the keys of users into several ranges. A command reads them one after the
+//! other, at one revision.
 
 use aspen_api::kv::{CountKeys, Order, ScanKeys, ScanResult};
 use aspen_api::{KeyRange, KeySet, Prefix, RESERVED_PREFIXES, Revision};
@@ -12,7 +12,8 @@ use crate::outcome::Failure;
 
 /// The parts of `range` that a command with this prefix covers, in ascending order. Never empty.
 pub(super) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
-    if *prefix != Prefix::ALL {
+    // Who begins a prefix like `_sys:` asks for such rows.
+    if prefix.as_bytes().starts_with(b"_") {
         return vec![range];
     }
     let users = KeySet::unreserved();
@@ -28,7 +29,7 @@ pub(super) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
         KeyRange::new(start, end.map(Bytes::copy_from_slice)).ok()
     };
     let parts: Vec<KeyRange> = starts.into_iter().filter_map(part).collect();
-    // The user has asked for reserved keys by `--from` and `--to`.
+    // The user has asked for reserved keys alone.
     if parts.is_empty() { vec![range] } else { parts }
 }
 

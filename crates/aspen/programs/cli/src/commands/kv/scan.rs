@@ -26,7 +26,8 @@ const PAGE_ROWS: u64 = 1_000;
 /// Which keys.
 #[derive(Debug, Args)]
 pub(crate) struct RangeOptions {
-    /// Prefix of the keys [default: all keys; scan and count then leave out the rows of the cluster's systems]
+    /// Prefix of the keys [default: all keys]. Scan and count leave out the rows of the cluster's systems,
+    /// unless the prefix names them, such as `_sys:`.
     #[arg(default_value = "", hide_default_value = true)]
     pub(super) prefix: Prefix,
     /// First key to include.

@@ -105,6 +105,11 @@ pub(crate) struct PartRow {
 }
 
 pub(crate) fn object_key(bucket: &str, name: &str) -> S3Result<Path> {
+    // XML cannot hold these characters, so one such key would break each list of its bucket.
+    let is_foreign = |c| (c < ' ' && !"\t\n\r".contains(c)) || "\u{fffe}\u{ffff}".contains(c);
+    if name.contains(is_foreign) {
+        return Err(s3_error!(InvalidArgument, "a key has no control characters"));
+    }
     match name.len() {
         0..=MAX_OBJECT_NAME_BYTES => Ok((bucket.to_owned(), name.to_owned())),
         _ => Err(s3_error!(KeyTooLongError, "a key has {MAX_OBJECT_NAME_BYTES} bytes at most")),

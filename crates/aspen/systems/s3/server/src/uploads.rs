@@ -40,14 +40,6 @@ pub(crate) async fn create(
     catalog: &Catalog,
     input: CreateMultipartUploadInput,
 ) -> S3Result<CreateMultipartUploadOutput> {
-    // The answer and each list of uploads have the key in XML, which cannot hold these characters.
-    let is_foreign = |c| matches!(c, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
-    if input.key.contains(is_foreign) {
-        return Err(s3_error!(
-            InvalidArgument,
-            "the key of an upload in parts has no control characters"
-        ));
-    }
     catalog.ensure_bucket(&input.bucket).await?;
     let mut id = [0; 16];
     OsRng.fill_bytes(&mut id);

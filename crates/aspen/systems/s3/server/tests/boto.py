@@ -127,6 +127,7 @@ def multipart():
     place = {"Bucket": "films", "Key": "parts"}
     for key in ["a\0b", "a\x01"]:
         refused("InvalidArgument", s3.create_multipart_upload, Bucket="films", Key=key)
+        refused("InvalidArgument", s3.put_object, Bucket="films", Key=key, Body=b"")
     upload = s3.create_multipart_upload(**place, ContentType="video/y")["UploadId"]
     assert [item["UploadId"] for item in s3.list_multipart_uploads(Bucket="films")["Uploads"]] == [upload]
     tags = []

@@ -49,6 +49,7 @@ async fn each_reserved_key_in_the_sources_belongs_to_a_table() {
     let site = aspen_part::testing::site(store, folder).await.unwrap();
     let mut all = SystemSettings::default().part(&site).unwrap().part;
     all.join(Clients::default().part(&site));
+    all.join(crate::tables::part(&site));
     site.tables.set(all.tables).unwrap();
     let tables: Vec<_> = site.tables.all().iter().map(|table| table.prefix()).collect();
     assert_eq!(strays(r#"format!("_sys:new/{name}")"#, &tables), ["_sys:new/{name}"]);

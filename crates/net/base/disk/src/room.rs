@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use net_types::{NodeId, lock};
 use thiserror::Error;
@@ -96,6 +97,7 @@ struct Shared {
     /// A folder of the disk, if accounts have limits.
     folder: Option<PathBuf>,
     sums: Mutex<Sums>,
+    refused_at: Mutex<Option<Instant>>,
 }
 
 /// The room on one disk. Clones are handles of the same room.
@@ -167,6 +169,16 @@ impl Room {
         Pending { room: self.clone(), bytes }
     }
 
+    /// Notes that some bytes did not fit into a share.
+    pub fn note_refusal(&self) {
+        *lock(&self.0.refused_at) = Some(Instant::now());
+    }
+
+    /// Whether any share has refused bytes within this time.
+    pub fn has_refused_within(&self, time: Duration) -> bool {
+        lock(&self.0.refused_at).is_some_and(|at| at.elapsed() < time)
+    }
+
     /// An empty account for some files of a team.
     pub fn account(&self, team: &str) -> Account {
         Account { room: self.clone(), id: TeamId::of(team), team: team.to_owned(), bytes: 0 }
@@ -225,7 +237,10 @@ impl Account {
         let used_bytes = self.room.used(self.id);
         match growth.left(used_bytes, free_bytes) {
             left if left >= more => Ok(left),
-            _ => Err(ShareFull { team: self.team.clone(), used_bytes, free_bytes }),
+            _ => {
+                self.room.note_refusal();
+                Err(ShareFull { team: self.team.clone(), used_bytes, free_bytes })
+            }
         }
     }
 }
@@ -280,7 +295,9 @@ mod tests {
         let all = room.for_files(disk).spare_bytes();
         let percent = |account: &Account| (account.bytes() * 100).div_ceil(all);
         let [mut first, mut second, mut other] = ["a", "a", "b"].map(|team| room.account(team));
+        assert!(!room.has_refused_within(Duration::MAX));
         let mut pending = fill(&mut first, disk, Growth::New);
+        assert!(room.has_refused_within(Duration::MAX));
         assert!((64..=72).contains(&percent(&first)), "{}", percent(&first));
         assert_eq!(fill(&mut second, disk, Growth::New).len(), 0);
         pending.extend(fill(&mut second, disk, Growth::Copy));

@@ -325,7 +325,10 @@ impl World for NodeWorld {
         let bytes = state.len() as u64;
         let options = KeepOptions::named(&format!("state of {daemon}"));
         let blobs = self.blobs.for_team(Some(team).filter(|team| !team.is_empty()));
-        let stored = blobs.put(std::io::Cursor::new(state), &options).await?;
+        let stored = match blobs.put(std::io::Cursor::new(state), &options).await {
+            Err(full @ BlobError::ShareFull { .. }) => return Err(Fault::Full(full.to_string())),
+            stored => stored?,
+        };
         Ok(State::Blob { hash: stored.hash.to_string(), bytes })
     }
 

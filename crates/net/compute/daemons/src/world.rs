@@ -18,6 +18,9 @@ pub(crate) enum Fault {
     /// It may work a moment later. An append may have been done, or not.
     #[error("{0}")]
     Passing(String),
+    /// A state does not fit into the share of its team, until a person makes room.
+    #[error("{0}")]
+    Full(String),
     /// There is no such log.
     #[error("it does not exist")]
     Missing,
@@ -38,7 +41,7 @@ impl Fault {
             }
             Self::Passing(reason) => Self::Passing(format!("{log}: {reason}")),
             Self::Final(reason) => Self::Final(format!("{log}: {reason}")),
-            Self::Moved(_) | Self::Lost => self,
+            Self::Moved(_) | Self::Full(_) | Self::Lost => self,
         }
     }
 }

@@ -58,8 +58,8 @@ pub enum BlobError {
     #[error(
         "the team {team} has used its share of the disk of node {node}: its blobs and logs have {} MiB, {} MiB are \
          free for teams, and a team may have {NEW_SHARE_FACTOR} times what stays free. Trim logs, or delete large \
-         values, jobs or objects; these and failed uploads count for up to two more hours. Or ask an administrator \
-         to run \"blob unpin\" and \"blob gc\", or for a larger disk",
+         values, jobs, objects or repositories; these and failed uploads count for up to two more hours. Or ask an \
+         administrator to run \"blob unpin\" and \"blob gc\", or for a larger disk",
         used_bytes >> 20,
         free_bytes >> 20
     )]

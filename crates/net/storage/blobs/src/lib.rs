@@ -54,7 +54,7 @@ pub use hash::{BadHash, BlobHash};
 pub use net_disk::Teams;
 pub use net_types::Progress;
 pub use protocol::{BlobInfo, Collected, Usage};
-pub use room::Pressure;
+pub use room::{Pressure, on_disk};
 pub use server::{BlobStorage, StorageOptions};
 pub use sweep::{Needed, Sweep};
 pub use tree::Part;

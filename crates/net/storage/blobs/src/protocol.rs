@@ -136,7 +136,7 @@ pub struct Usage {
     pub moved_blobs: u64,
     /// Their bytes.
     pub moved_bytes: u64,
-    /// Whether some team has used its share of the room.
+    /// Whether some team has used its share of the room, or was refused in the last two hours.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_full_share: bool,
 }

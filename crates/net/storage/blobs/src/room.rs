@@ -11,7 +11,7 @@ const SHORT: u64 = 4;
 const BLOCK_BYTES: u64 = 4 << 10;
 
 /// What a piece takes of the disk. One block stands for its record, so that small blobs count in full.
-pub(crate) fn on_disk(piece_bytes: u64) -> u64 {
+pub fn on_disk(piece_bytes: u64) -> u64 {
     piece_bytes.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES
 }
 

@@ -21,6 +21,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use net_disk::{Growth, Pending, Room, TeamId};
 use net_types::lock_for_disk;
@@ -32,6 +33,9 @@ use crate::room::on_disk;
 
 /// Joins the name of a team and that of the team for which it stores.
 const FOR: &str = " for ";
+/// Time after a refusal for which a share counts as full. A share that refuses a large upload may have room
+/// for a piece, and the pieces of a failed upload must be an hour old before a collection removes them.
+const REFUSAL_TIME: Duration = Duration::from_secs(2 * 3_600);
 
 /// The name under which a team stores for another team.
 pub(crate) fn on_behalf(own: &str, other: &str) -> String {
@@ -203,7 +207,8 @@ impl Shares {
         free: impl FnOnce() -> io::Result<u64>,
     ) -> Result<Pending, Refusal> {
         let (id, mut sums) = (charge.id(), lock_for_disk(&self.sums));
-        self.fits(&sums, (id, charge.growth), more, free()?)?;
+        let fits = self.fits(&sums, (id, charge.growth), more, free()?);
+        fits.inspect_err(|_| self.room.note_refusal())?;
         self.count(&mut sums, id, 0, more);
         Ok(self.room.pending(more))
     }
@@ -258,9 +263,11 @@ impl Shares {
         Ok(())
     }
 
-    /// Whether some team has no room for one more piece.
+    /// Whether some team has no room for one more piece, or was refused lately.
     pub(crate) fn is_any_full(&self, free_bytes: u64) -> bool {
         let (sums, piece) = (lock_for_disk(&self.sums), on_disk(MAX_PIECE_BYTES as u64));
-        sums.keys().any(|id| self.fits(&sums, (*id, Growth::New), piece, free_bytes).is_err())
+        let is_full =
+            |id: &ShareId| self.fits(&sums, (*id, Growth::New), piece, free_bytes).is_err();
+        self.room.has_refused_within(REFUSAL_TIME) || sums.keys().any(is_full)
     }
 }

@@ -59,14 +59,23 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     cli.json(&["repo", "create", APP]).json();
     let work =
         Work::init(&folder, "work", &url(&node, APP, &token(&node, "git", &["repo-write:"])));
+    work.commit(
+        ".aspen/ci.json",
+        r#"{"stages":[{"name":"s","jobs":[{"name":"j","script":"id"}]}]}"#,
+    );
+    work.git(&["push", "-o", "ci=skip", "origin", "main"]);
+    assert_eq!(cli.run(&["ci", "run", APP, "main", "--follow"]).code, 0);
+    work.git(&["switch", "--create", "side"]);
     work.commit("file", "text");
-    work.git(&["push", "origin", "main"]);
+    work.git(&["push", "-o", "patch=Side", "origin", "side"]);
+    run(("merger", "repo-write:"), &format!("patch merge 1 --repo {APP}"), b"");
 
     run(("events", "log-write:a"), "log append a", b"an event");
     let log = cli.json(&["log", "status", "a"]).json();
     assert_eq!(log["team"], "events", "{log}");
 
     let mut expected = vec!["-", "files", "values", "artifacts", "results", "git"];
+    expected.extend(["pipelines of team", "repositories of team"]);
     expected.extend(put_object(&node, "objects", 9).map(|_| "objects"));
     assert_eq!(teams(&cli), expected.into_iter().map(str::to_owned).collect());
 }

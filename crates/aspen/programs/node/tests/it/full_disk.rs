@@ -15,6 +15,7 @@ use crate::forge_cluster::noise;
 use crate::git::{Work, token, url};
 use crate::http::ask;
 use crate::jobs::words;
+use crate::lfs::{Objects, oid};
 use crate::process::{Node, client, until};
 use crate::ran::Ran;
 use crate::three::formed;
@@ -146,7 +147,16 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     assert!(refused.stderr.contains("the team shop has used its share"), "{}", refused.stderr);
     let said = crate::blob_shares::put_object(&node, "shop", 5 << 20);
     assert!(said.as_ref().is_none_or(|said| said.contains("QuotaExceeded")), "{said:?}");
+    cli.json(&["repo", "create", APP]).json();
+    let lfs = |team| {
+        let objects = Objects::of(&node, APP, &token(&node, team, &["repo-write:"]));
+        objects.batch("upload", &oid(b""), 1 << 30).1.to_string()
+    };
+    // The disk's usage varies a little, so the share may have room for a piece again.
+    let mut said = (2_000..2_010).map(|round| (put("shop", round), lfs("shop")).1);
+    assert!(said.any(|said| said.contains("the team shop has used its share")));
     assert_eq!(put("other", 1_000).code, 0);
+    assert!(lfs("third").contains("href"), "the node may have most pieces of a large object");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use crate::reviews::Person;
 
 const ROWS: &str = "forge:lfs/";
 
-fn oid(bytes: &[u8]) -> String {
+pub(crate) fn oid(bytes: &[u8]) -> String {
     HEXLOWER.encode(digest(&SHA256, bytes).as_ref())
 }
 
@@ -30,25 +30,29 @@ fn noise(bytes: usize) -> Vec<u8> {
 }
 
 /// The objects of a repository, as the holder of a token reaches them.
-struct Objects(String);
+pub(crate) struct Objects(String);
 
 impl Objects {
-    fn of(node: &Node, repo: &str, token: &str) -> Self {
+    pub(crate) fn of(node: &Node, repo: &str, token: &str) -> Self {
         Self(format!("{}/info/lfs/objects", url(node, repo, token)))
     }
 
-    /// The status and the body of an answer.
+    /// The status and the body of an answer. A refusal must have the type from which git-lfs reads a message.
     fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let mut curl = Command::new("curl");
-        curl.args(["-q", "-sS", "--noproxy", "*", "-X", method, "-w", "%{stderr}%{http_code}"]);
+        curl.args(["-q", "-sS", "--noproxy", "*", "-X", method]);
+        curl.args(["-w", "%{stderr}%{http_code} %{content_type}"]);
         curl.args(["-H", "Content-Type: application/vnd.git-lfs+json", "--data-binary", "@-"]);
         curl.arg(format!("{}/{path}", self.0));
         let ran = Ran::finish(curl, body);
-        (ran.stderr.parse().expect(&ran.stderr), ran.stdout)
+        let (status, kind) = ran.stderr.split_once(' ').expect(&ran.stderr);
+        let status = status.parse().expect(&ran.stderr);
+        assert!(status == 200 || kind == "application/vnd.git-lfs+json", "{}", ran.stderr);
+        (status, ran.stdout)
     }
 
     /// The status of a batch with one object, and what it says of the object.
-    fn batch(&self, operation: &str, oid: &str, size: u64) -> (u16, Value) {
+    pub(crate) fn batch(&self, operation: &str, oid: &str, size: u64) -> (u16, Value) {
         let batch = json!({ "operation": operation, "objects": [{ "oid": oid, "size": size }] });
         let (status, body) = self.ask("POST", "batch", batch.to_string().as_bytes());
         (status, serde_json::from_slice::<Value>(&body).unwrap()["objects"][0].clone())

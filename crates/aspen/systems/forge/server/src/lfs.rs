@@ -31,6 +31,7 @@ use crate::limits::{
     GIT_REQUEST_TIME, MAX_LFS_ADDRESS_BYTES, MAX_LFS_BATCH_BYTES, MAX_LFS_BATCH_OBJECTS,
     MAX_LFS_OBJECT_BYTES,
 };
+use crate::shares::UploadShare;
 use crate::{ApiResult, Forge, PasswordRefusal, Person, invalid, not_found, rows, too_large};
 
 const JSON: &str = "application/vnd.git-lfs+json";
@@ -47,7 +48,9 @@ impl From<ApiError> for LfsRefusal {
 impl IntoResponse for LfsRefusal {
     fn into_response(self) -> Response {
         let body = json!({ "message": self.0.message }).to_string();
-        let (head, _) = PasswordRefusal(self.0).into_response().into_parts();
+        let (mut head, _) = PasswordRefusal(self.0).into_response().into_parts();
+        // This type would win over the one below, and git-lfs reads no message from plain text.
+        head.headers.remove(header::CONTENT_TYPE);
         // The body of the request may be unread, which ends the connection. Git-lfs must not use it again.
         (head, [(header::CONTENT_TYPE, JSON), (header::CONNECTION, "close")], body).into_response()
     }
@@ -151,7 +154,12 @@ async fn read_batch(headers: &HeaderMap, body: Body) -> ApiResult<Batch> {
 }
 
 /// What a client does next with one object. `objects` is the URL that has them all.
-fn next_step(operation: Operation, pointer: &Pointer, found: Option<Part>, objects: &str) -> Value {
+fn next_step(
+    (operation, share): (Operation, &UploadShare),
+    pointer: &Pointer,
+    found: Option<Part>,
+    objects: &str,
+) -> Value {
     let link = json!({ "href": format!("{objects}/{}", pointer.oid) });
     let actions = match (operation, found) {
         (_, Some(part)) if part.bytes != pointer.size => {
@@ -161,7 +169,8 @@ fn next_step(operation: Operation, pointer: &Pointer, found: Option<Part>, objec
         (Operation::Download, None) => Err(missing()),
         (Operation::Upload, Some(_)) => Ok(None),
         (Operation::Upload, None) => {
-            checked_size(pointer.size).map(|_| Some(json!({ "upload": link })))
+            let fits = checked_size(pointer.size).and_then(|bytes| share.check(bytes));
+            fits.map(|()| Some(json!({ "upload": link })))
         }
     };
     let mut step = json!({ "oid": pointer.oid, "size": pointer.size });
@@ -197,8 +206,11 @@ async fn batch(
         return Err(invalid("the Host of the request is too long").into());
     }
     let url = format!("{own}/git/{name}.git/info/lfs/objects");
-    let steps =
-        objects.iter().zip(found).map(|(one, found)| next_step(operation, one, found, &url));
+    let share = UploadShare::of(&forge.site, person.team());
+    let steps = objects
+        .iter()
+        .zip(found)
+        .map(|(one, found)| next_step((operation, &share), one, found, &url));
     let answer = json!({ "transfer": "basic", "objects": steps.collect::<Vec<_>>() });
     Ok(([(header::CONTENT_TYPE, JSON)], answer.to_string()).into_response())
 }

@@ -14,7 +14,11 @@ use std::{fs, io};
 use aspen_api::ApiError;
 use aspen_forge::limits::MAX_REPOS;
 use aspen_forge::{Repo, RepoName};
-use net_disk::{Account, Growth, Pending, Room};
+use aspen_part::Site;
+use net_blobs::BlobError;
+use net_blobs::limits::MAX_PIECE_BYTES;
+use net_disk::{Account, Growth, Pending, Room, ShareFull};
+use net_node::NodeId;
 use net_types::lock;
 
 use crate::{ApiResult, on_disk, too_large};
@@ -52,6 +56,30 @@ fn grow(account: &mut Account, bytes: u64) -> ApiResult<Pending> {
     };
     account.check(bytes.saturating_sub(account.bytes()), Growth::Copy).map_err(full)?;
     Ok(account.set(bytes))
+}
+
+/// The share that the LFS objects of a caller count for. Git-lfs does not hear a refusal while it sends an
+/// object. It starts again with a batch, so the answer to the batch must tell that the share is full.
+pub(crate) struct UploadShare {
+    account: Option<Account>,
+    node: NodeId,
+}
+
+impl UploadShare {
+    pub(crate) fn of(site: &Site, team: Option<&str>) -> Self {
+        Self { account: team.map(|team| site.room.account(team)), node: site.mesh.node_id() }
+    }
+
+    /// `TOO_LARGE` if the share has no room for the largest piece of an object. The whole object need not fit:
+    /// the node may have most of its pieces from an earlier version or attempt.
+    pub(crate) fn check(&self, object_bytes: u64) -> ApiResult<()> {
+        let Some(account) = &self.account else { return Ok(()) };
+        let piece = net_blobs::on_disk(object_bytes.min(MAX_PIECE_BYTES as u64));
+        account.check(piece, Growth::New).map(drop).map_err(|full| {
+            let (ShareFull { team, used_bytes, free_bytes }, node) = (full, self.node.to_string());
+            too_large(BlobError::ShareFull { team, node, used_bytes, free_bytes }.to_string())
+        })
+    }
 }
 
 /// A temporary folder whose files count for a team. A few bytes of a push can make git write gigabytes, so

@@ -3,7 +3,7 @@
 use std::io::Cursor;
 
 use bytes::Bytes;
-use net_blobs::{BlobHash, Blobs, KeepOptions};
+use net_blobs::{BlobError, BlobHash, Blobs, KeepOptions};
 use net_types::limits::MAX_WASM_MODULE_BYTES;
 
 fn hash(text: &str) -> Result<BlobHash, String> {
@@ -30,7 +30,6 @@ pub(crate) async fn read(blobs: &Blobs, text: &str) -> Result<Option<Bytes>, Str
 }
 
 /// Stores a blob under a name, and returns its hash.
-pub(crate) async fn store(blobs: &Blobs, name: &str, data: Bytes) -> Result<String, String> {
-    let stored = blobs.put(Cursor::new(data), &KeepOptions::named(name)).await;
-    Ok(stored.map_err(|error| error.to_string())?.hash.to_string())
+pub(crate) async fn store(blobs: &Blobs, name: &str, data: Bytes) -> Result<String, BlobError> {
+    Ok(blobs.put(Cursor::new(data), &KeepOptions::named(name)).await?.hash.to_string())
 }

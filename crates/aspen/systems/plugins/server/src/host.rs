@@ -11,11 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aspen_api::team::{self, TeamName};
 use aspen_api::{ApiError, LeaseId};
 use aspen_plugin_api::Rights;
 use aspen_wasm_guest_sdk::host::TimerConfig;
 use aspen_wasm_guest_sdk::{FUNCTIONS, PLUGIN_API_VERSION, check_pattern};
 use bytes::Bytes;
+use net_blobs::BlobError;
 use net_crypto::{SIGNATURE_BYTES, verify};
 use net_types::{EntityId, lock};
 use net_wasm::{Host, Level, Reply};
@@ -74,6 +76,12 @@ pub(crate) fn fault(code: &str, message: impl Into<String>) -> Reply {
 
 fn refused(error: &ApiError) -> Reply {
     fault(error.code.name(), error.message.clone())
+}
+
+/// Why a blob was not stored. A retry does not help against a full share.
+fn unstored(error: &BlobError) -> Reply {
+    let is_full = matches!(error, BlobError::ShareFull { .. });
+    fault(if is_full { "TOO_LARGE" } else { "SERVICE_UNAVAILABLE" }, error.to_string())
 }
 
 fn done() -> Reply {
@@ -170,8 +178,15 @@ impl InstanceHost {
         Err(self.refuse(&self.context.counts.permission_denied, "PERMISSION_DENIED", text))
     }
 
+    /// The team whose shares the plugin's keys and blobs use.
+    fn team(&self) -> String {
+        format!("of the plugin {}", self.context.name)
+    }
+
     /// Waits for something, as a thread that may block.
     fn wait<T>(&self, work: impl Future<Output = Result<T, ApiError>>) -> Result<T, Reply> {
+        let work = std::pin::pin!(work);
+        let work = team::scope(Some(TeamName::new(&self.team())), work);
         let limited = async { tokio::time::timeout(PATIENCE, work).await };
         match self.runtime.block_on(limited) {
             Ok(Ok(done)) => Ok(done),
@@ -214,10 +229,9 @@ impl InstanceHost {
             }
             ("blob_put", [data]) => {
                 let name = format!("plugin-data:{}", self.context.name);
-                let own =
-                    node.blobs.for_team(Some(&format!("of the plugin {}", self.context.name)));
-                let stored = blobs::store(&own, &name, data.clone());
-                Reply::Found(self.wait_for_blob(stored)?.into())
+                let own = node.blobs.for_team(Some(&self.team()));
+                let stored = async { Ok(blobs::store(&own, &name, data.clone()).await) };
+                Reply::Found(self.wait_for_blob(stored)?.map_err(|error| unstored(&error))?.into())
             }
             ("random_bytes", [count]) => {
                 let count = u32_of(count)? as usize;
@@ -308,5 +322,17 @@ fn registration(function: &str, about: &Bytes) -> Result<Registration, Reply> {
             }
             Ok(Registration::Subscribe(pattern))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_share_is_no_outage() {
+        let (team, node) = (String::new(), String::new());
+        let full = BlobError::ShareFull { team, node, used_bytes: 1, free_bytes: 0 };
+        assert!(matches!(unstored(&full), Reply::Error { code, .. } if code == "TOO_LARGE"));
     }
 }

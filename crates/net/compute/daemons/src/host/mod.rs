@@ -124,6 +124,8 @@ pub(crate) struct Host<W: World> {
     saved_at: Instant,
     state_bytes: usize,
     saving: Option<Saving>,
+    /// Why the last state was refused, if the share of the team is full.
+    refusal: Option<String>,
     is_draining: bool,
     /// Whether the last outputs are yet to be appended to their log.
     owes: bool,
@@ -172,6 +174,7 @@ impl<W: World> Host<W> {
             saved_at: Instant::now(),
             state_bytes: 0,
             saving: None,
+            refusal: None,
             is_draining: false,
             owes: true,
             placed: None,
@@ -321,6 +324,9 @@ impl<W: World> Host<W> {
         };
         match self.with(|program| Ok(program.health())).await? {
             Health::Healthy if trouble.is_some() => self.show("waiting", trouble),
+            Health::Healthy if self.refusal.is_some() => {
+                self.show("degraded", self.refusal.clone())
+            }
             Health::Healthy => self.show("running", None),
             Health::Degraded(reason) => self.show("degraded", Some(reason)),
             Health::Unhealthy(reason) => self.show("unhealthy", Some(reason)),

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::bind::{bound, writes};
 use super::{Host, HostFault};
 use crate::history::History;
 use crate::record::{Group, Record, Saved, State};
-use crate::world::{Fault, World};
+use crate::world::{Fault, Follow, World};
 
 /// Events, and bytes of outputs, after which the state is saved.
 const SAVE: (u64, u64) = (10_000, 64 << 20);
@@ -87,18 +87,43 @@ impl<W: World> Host<W> {
             if self.saved(saving).await? {
                 break;
             }
-            tokio::time::sleep(RETRY).await;
+            match self.refusal.is_some() {
+                true => self.wait_for_room().await?,
+                false => tokio::time::sleep(RETRY).await,
+            }
         }
         Ok(())
+    }
+
+    /// Waits before the next attempt. A daemon that is to end does so without its state, as after a crash:
+    /// removing it may be the only way to make room.
+    async fn wait_for_room(&mut self) -> Result<(), HostFault> {
+        self.show("waiting", self.refusal.clone());
+        if let Ok(events) = timeout(RETRY, self.tail.next()).await {
+            self.note(events?)?;
+        }
+        if self.is_over() {
+            let line = "ended without saving its state, because the share of its team is full. Do not trim its \
+                        inputs: the next start repeats the events since the last saved state";
+            self.tell(vec![line.to_owned()]).await?;
+            self.release(None).await?;
+        }
+        if self.leads() { Ok(()) } else { Err(HostFault::Astray) }
     }
 
     /// Notes in the history where the state is. Returns false if it is nowhere.
     async fn saved(&mut self, saving: Saving) -> Result<bool, HostFault> {
         let Saving { program, since, read, inputs, output_at, state } = saving;
+        let was_refused = self.refusal.take().is_some();
         let state = match state.await {
             Ok(Ok(state)) => state,
             Ok(Err(fault)) => {
-                tracing::warn!(target: "net::daemons", daemon = %self.name, %fault, "a state is not saved");
+                if let Fault::Full(reason) = &fault {
+                    self.refusal = Some(format!("its state is not saved: {reason}"));
+                }
+                if !was_refused {
+                    tracing::warn!(target: "net::daemons", daemon = %self.name, %fault, "a state is not saved");
+                }
                 return Ok(false);
             }
             Err(error) => return Err(Fault::Passing(error.to_string()).into()),

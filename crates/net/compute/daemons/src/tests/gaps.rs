@@ -74,6 +74,24 @@ async fn a_daemon_stops_when_handled_events_are_dropped_before_its_state_is_save
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_daemon_whose_share_is_full_can_be_stopped_and_loses_nothing() {
+    for seed in 0..10 {
+        let (shared, mut nodes) = counter(seed).await;
+        shared.is_full.store(true, Ordering::Relaxed);
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        count(&shared, 1, 6).await;
+        ask(&shared, DaemonCommand::Stop {}).await;
+        until("it does not stop", || has_line(&shared, "ended without saving its state")).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(read_history(&shared).await.host, None);
+        ask(&shared, DaemonCommand::Start {}).await;
+        count(&shared, 1, 7).await;
+        assert_eq!(outputs(&shared), [1, 2, 3, 4, 5, 6, 7], "seed {seed}");
+        end(&shared, &mut nodes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_does_not_start_a_replica_that_lacks_events() {
     let (shared, mut nodes) = begin(1);
     shared.is_calm.store(true, Ordering::Relaxed);

@@ -78,6 +78,8 @@ pub(super) struct Shared {
     pub(super) calls: AtomicU64,
     /// Whether nodes believe nothing that is wrong, and calls do not fail.
     pub(super) is_calm: AtomicBool,
+    /// Whether the share of the daemons' team has no room for states.
+    pub(super) is_full: AtomicBool,
 }
 
 impl Shared {
@@ -86,6 +88,7 @@ impl Shared {
             random: Mutex::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             logs: Mutex::default(),
             states: Mutex::default(),
+            is_full: AtomicBool::default(),
             faults: Mutex::default(),
             cut: Mutex::default(),
             nodes: Mutex::default(),
@@ -454,6 +457,9 @@ impl World for SimWorld {
 
     async fn save(&self, _: &str, _: &str, state: Bytes) -> Result<State, Fault> {
         self.reach().await?;
+        if self.shared.is_full.load(Ordering::Relaxed) {
+            return Err(Fault::Full("the share is full".to_owned()));
+        }
         if self.shared.below(2) == 0 {
             return Ok(State::Inline { bytes: state });
         }

@@ -101,6 +101,8 @@ async fn a_team_gets_most_of_the_room_until_a_collection_and_leaves_some_to_othe
     put(None, 407).await.unwrap();
 
     storage.blobs().collect(Duration::ZERO, false).await.unwrap();
+    // Younger pieces would be left, and must not wait for a day because the first collection made some room.
+    assert!(storage.blobs().usage().await.unwrap()[&id(1)].as_ref().unwrap().has_full_share);
     assert!(!fill(&client, 3).await.is_empty());
 }
 

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::{
-    BACKUP_PART_BYTES, MAX_CLUSTER_PEERS, MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS,
-    MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
+    BACKUP_PART_BYTES, MAX_CLUSTER_PEERS, MAX_CREDENTIAL_KINDS, MAX_CREDENTIAL_NAME_BYTES,
+    MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS, MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES,
+    MAX_NAMED_CREDENTIALS, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
 };
 use crate::request::Consistency;
 use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
@@ -244,6 +245,30 @@ record! {
         pub keys: Vec<TokenKey> [MAX_LISTED_TOKEN_KEYS],
     }
 
+    /// A credential that ends with a key.
+    pub struct EndedCredential {
+        /// Its name or id. It is no secret.
+        pub name: String [MAX_CREDENTIAL_NAME_BYTES],
+        /// The [time](crate::Sponsor::since_ms) that decides whether it is kept; absent if it cannot be kept.
+        pub since_ms: Option<u64>,
+    }
+
+    /// The credentials of one kind that end with a key.
+    pub struct EndedCredentials {
+        /// The kind, such as `S3 access key`.
+        pub kind: String [MAX_CREDENTIAL_NAME_BYTES],
+        /// How many end.
+        pub count: u64,
+        /// The first of them.
+        pub named: Vec<EndedCredential> [MAX_NAMED_CREDENTIALS],
+    }
+
+    /// The answer to [`RevokeTokenKey`].
+    pub struct KeyRevocation {
+        /// What ends beside the tokens of the key. Kinds without such a credential are left out.
+        pub ended: Vec<EndedCredentials> [MAX_CREDENTIAL_KINDS],
+    }
+
     /// Done; there is nothing to add.
     pub struct Done {}
 }
@@ -469,15 +494,23 @@ request! {
     needs: |_| Needs::Admin("list the keys of tokens");
     next: |_, page| page.keys.last().map(|last| Self { after: Some(last.key) });
 
-    /// Revokes all tokens that the key of a former member has signed or will sign. This cannot be undone.
+    /// Revokes all tokens that the key of a former member has signed or will sign, and all credentials
+    /// that have the key in their [`Lineage`](crate::Lineage), such as the keys of nodes that it has added.
+    /// This cannot be undone, and may be repeated.
     ///
-    /// `CONFLICT` for the key of a member, and for the key that has signed the caller's token.
+    /// `CONFLICT` if it would end the key of a member, or the key that has signed the caller's token.
     pub struct RevokeTokenKey {
         /// The key.
         pub key: EntityId,
+        /// Keeps the credentials that were created before this time, in Unix milliseconds; 0 keeps none.
+        pub keep_before_ms: u64,
+        /// Keeps the keys of these members, although the key has added them.
+        pub keep_members: Vec<MemberId> [MAX_CLUSTER_PEERS],
+        /// Only tells what would end.
+        pub is_dry_run: bool,
     }
     number: family::CLUSTER, 14;
-    reply: Done;
+    reply: KeyRevocation;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke the keys of tokens");
 }

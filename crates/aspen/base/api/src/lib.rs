@@ -17,6 +17,7 @@ mod key_set;
 pub mod kv;
 pub mod lease;
 pub mod limits;
+mod lineage;
 mod needs;
 mod number;
 mod request;
@@ -35,6 +36,7 @@ pub use frame::{
 };
 pub use key::{Extent, Key, KeyError, KeyRange, LeaseId, MemberId, Prefix, Revision};
 pub use key_set::KeySet;
+pub use lineage::{Lineage, Sponsor};
 pub use needs::{Action, Needs, Over, RESERVED_PREFIXES, Right};
 pub use net_types::UnixMillis;
 pub use net_wire::{MeshTicket, choice, numbers, record, schema as codec};

@@ -67,6 +67,15 @@ pub const MAX_VOTERS: usize = 100;
 pub const MAX_CLUSTER_PEERS: usize = 1_000;
 /// Keys that sign tokens, in one page of their list; about 45 bytes each.
 pub const MAX_LISTED_TOKEN_KEYS: usize = 500;
+/// Keys that one credential depends on: the key behind its creator, and the keys that have signed tokens on the
+/// way. Each costs a read of the store for each use.
+pub const MAX_SPONSORS: usize = 4;
+/// Kinds of credentials in the answer to the revocation of a key.
+pub const MAX_CREDENTIAL_KINDS: usize = 32;
+/// Credentials of each kind that this answer names; it counts the others.
+pub const MAX_NAMED_CREDENTIALS: usize = 50;
+/// Bytes of the name of a credential, or of its kind. Longer names are cut.
+pub const MAX_CREDENTIAL_NAME_BYTES: usize = 256;
 /// Bytes of the name of a machine.
 pub const MAX_MACHINE_NAME_BYTES: usize = 64;
 /// Reasons that a node gives for its health.

@@ -36,6 +36,8 @@ pub mod family {
     pub const BLOB: u16 = 520;
     /// Access to logs and daemons.
     pub const LOG: u16 = 530;
+    /// Access keys of S3.
+    pub const S3: u16 = 540;
     /// Secrets, keys and certificates.
     pub const SECRETS: u16 = 600;
     /// DNS records and zones.
@@ -72,6 +74,7 @@ pub mod family {
             PROXY => "the proxy service",
             BLOB => "the blob service",
             LOG => "the log service",
+            S3 => "the S3 service",
             SECRETS => "the secrets service",
             DNS => "the DNS service",
             PLUGIN => "the plugin service",

@@ -1,6 +1,7 @@
-//! Access keys of the S3 door, as the store keeps them. Operators create them, and doors read them.
+//! Access keys of the S3 door, as the store keeps them, and the requests that change them.
 
-use aspen_api::{Key, KeyError, Prefix, record};
+use aspen_api::cluster::Done;
+use aspen_api::{Key, KeyError, Kind, Lineage, Needs, Prefix, SecretText, family, record, request};
 
 use crate::Capability;
 
@@ -21,15 +22,48 @@ record! {
         pub created_ms: u64,
         /// What it allows. Capabilities are about names `BUCKET/KEY` here.
         pub capabilities: Vec<Capability> [16],
+        /// The keys that it ends with.
+        pub lineage: Lineage,
+    }
+
+    /// The answer to [`RevokeS3Key`].
+    pub struct RevokedS3Key {
+        /// Whether the access key existed.
+        pub was_deleted: bool,
     }
 }
 
-/// The key of an access key's row.
-pub fn key_row(id: &str) -> Result<Key, KeyError> {
-    Key::new(format!("{PREFIX}{id}"))
+request! {
+    /// Stores an access key. The caller draws the id and the secret, so that no stored reply has the secret.
+    ///
+    /// `CONFLICT` if the id is in use.
+    pub struct CreateS3Key {
+        /// The id.
+        pub id: String [64],
+        /// See [`S3Key::secret`].
+        pub secret: SecretText,
+        /// See [`S3Key::name`].
+        pub name: String [255],
+        /// See [`S3Key::capabilities`].
+        pub capabilities: Vec<Capability> [16],
+    }
+    number: family::S3, 0;
+    reply: Done;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("create access keys");
+
+    /// Removes an access key.
+    pub struct RevokeS3Key {
+        /// The id.
+        pub id: String [64],
+    }
+    number: family::S3, 1;
+    reply: RevokedS3Key;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("revoke access keys");
 }
 
-/// The start of all of these keys.
+/// The start of the keys of all rows.
 pub fn key_rows() -> Result<Prefix, KeyError> {
     Prefix::new(PREFIX)
 }

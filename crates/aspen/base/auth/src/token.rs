@@ -9,7 +9,7 @@ use core::str::FromStr;
 
 use aspen_api::codec::{DecodeError, Input, Wire};
 use aspen_api::limits::{MAX_TOKEN_BYTES, MAX_TOKEN_CAPABILITIES};
-use aspen_api::{Key, SecretText};
+use aspen_api::{Key, Lineage, SecretText};
 use bytes::Bytes;
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use net_crypto::{EntityKeypair, SIGNATURE_BYTES, verify};
@@ -28,6 +28,8 @@ const VERSION: u8 = 1;
 const NONCE_BYTES: usize = 16;
 /// The fact with the name of the holder.
 const HOLDER: &str = "name";
+/// The fact with the lineage of the caller for whom a member has signed the token.
+const SPONSORS: &str = "sponsors";
 
 /// Why something is not a token, or cannot become one.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -129,6 +131,22 @@ impl Claims {
         self.facts.retain(|fact| fact.name != HOLDER);
         self.facts.push(Fact { name: HOLDER.to_owned(), value: holder.to_owned().into() });
         Ok(self)
+    }
+
+    /// The same claims for a token that a member signs because a caller has asked for it.
+    #[must_use]
+    pub fn sponsored(mut self, lineage: &Lineage) -> Self {
+        self.facts.retain(|fact| fact.name != SPONSORS);
+        self.facts.push(Fact { name: SPONSORS.to_owned(), value: lineage.to_bytes() });
+        self
+    }
+
+    /// What [`Claims::sponsored`] has added; empty for other tokens.
+    pub(crate) fn sponsors(&self) -> Result<Lineage, TokenError> {
+        let Some(fact) = self.facts.iter().find(|fact| fact.name == SPONSORS) else {
+            return Ok(Lineage::default());
+        };
+        Ok(Lineage::from_bytes(fact.value.clone())?)
     }
 
     /// The name of the holder, if the issuer gave a valid one.

@@ -1,5 +1,6 @@
 //! Whether a token holds: signatures, times, audience, and a chain that only narrows, up to a root.
 
+use aspen_api::Lineage;
 use bytes::Bytes;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
 use net_types::EntityId;
@@ -29,7 +30,7 @@ pub enum Rejection {
     /// The chain is too long, or its tokens do not belong to each other.
     #[error("the token was not delegated correctly: {0}")]
     Chain(&'static str),
-    /// It, a token that it was delegated from, or the key of its issuer was revoked.
+    /// It, a token that it was delegated from, or the key of its issuer or sponsor was revoked.
     #[error("the token was revoked")]
     Revoked,
 }
@@ -52,6 +53,15 @@ pub struct Verified {
     /// Whose share of common limits it uses: the name or the id of the widest token in its chain that is no
     /// administrator's. So a holder gets no further share by handing its token on. `None` for an administrator.
     pub team: Option<String>,
+    /// The lineage of the caller for whom a member has signed it; empty for other tokens.
+    pub sponsors: Lineage,
+}
+
+impl Verified {
+    /// All keys that the token depends on. A signer can name any sponsors, but cannot leave itself out.
+    pub fn lineage(&self) -> Lineage {
+        self.sponsors.clone().bound_to(self.root)
+    }
 }
 
 /// Whom to trust, and when and by whom a token is used.
@@ -67,7 +77,7 @@ pub struct Verifier<'a> {
 
 impl Verifier<'_> {
     /// Checks the record of a token and all that it rests on. Whether one of them was revoked is the
-    /// caller's to look up, by [`Verified::chain`].
+    /// caller's to look up, by [`Verified::chain`] and [`Verified::sponsors`].
     ///
     /// Signatures come last, the root's first: a forged chain costs one signature check, however long it is.
     pub fn verify(&self, record: Bytes) -> Result<Verified, Rejection> {
@@ -104,6 +114,7 @@ impl Verifier<'_> {
             root: root.issuer,
             holder: holder(&chain),
             team: team(&chain),
+            sponsors: root.sponsors()?,
         })
     }
 
@@ -218,6 +229,16 @@ mod tests {
         assert_eq!(verify(&other, 2, NOW), Err(Rejection::Untrusted));
         let bearer = Token::sign(&key(1), claims(Audience::Bearer {}, &["read:"])).unwrap();
         assert!(verify(&bearer, 77, NOW).is_ok());
+    }
+
+    #[test]
+    fn a_signer_cannot_hide_behind_a_sponsor() {
+        let other = Lineage::default().bound_to(entity(7)).derive(aspen_api::UnixMillis(5));
+        let claims = held_by(2, &["admin", "delegate"]).sponsored(&other);
+        let root = Token::sign(&key(1), claims).unwrap();
+        let child = held_by(3, &["admin"]).sponsored(&Lineage::default());
+        let verified = verify(&root.delegate(&key(2), child).unwrap(), 3, NOW).unwrap();
+        assert_eq!(verified.lineage(), other.bound_to(entity(1)));
     }
 
     #[test]

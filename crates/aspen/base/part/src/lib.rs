@@ -12,6 +12,7 @@ mod reference;
 mod site;
 pub mod testing;
 
+pub use aspen_auth::has_ended;
 pub use aspen_table::AnyStore;
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};

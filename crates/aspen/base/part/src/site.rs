@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use aspen_api::codec::Wire;
-use aspen_api::service::{BoxFuture, Member, Origin, Others};
-use aspen_api::{ApiError, RequestId};
+use aspen_api::service::{BoxFuture, Caller, Member, Origin, Others};
+use aspen_api::{ApiError, Lineage, RequestId};
 use aspen_auth::Verified;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
@@ -110,6 +110,17 @@ impl Site {
         F: Future<Output = Result<T, ApiError>>,
     {
         self.transactor().once(id, body).await
+    }
+
+    /// The lineage of a credential that a caller creates now: see [`aspen_table::Table::credentials`].
+    /// `UNAUTHORIZED` if the caller shows an invalid token.
+    pub async fn lineage(&self, caller: &Caller) -> Result<Lineage, ApiError> {
+        let token = match &caller.token {
+            Some(token) => Some((self.check_token)(caller.origin, token.0.clone()).await?),
+            None => None,
+        };
+        let own = aspen_auth::lineage_of(token.as_ref(), caller.origin, self.mesh.entity_id());
+        Ok(own.derive(self.member.latest_wall()))
     }
 
     /// Runs `work` whenever this node begins to lead, with the term in which it does, and drops the work when

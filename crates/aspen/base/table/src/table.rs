@@ -6,7 +6,7 @@ use aspen_api::codec::Wire;
 use aspen_api::kv::{BatchRead, Consistency, Item, KeyValue, ReadKey, WriteOperation};
 use aspen_api::service::Caller;
 use aspen_api::{
-    ApiError, ClusterTime, ErrorCode, Key, KeyRange, KeyValueStore, LeaseId, LogTime,
+    ApiError, ClusterTime, ErrorCode, Key, KeyRange, KeyValueStore, LeaseId, Lineage, LogTime,
     RESERVED_PREFIXES, Revision, Scope,
 };
 use bytes::Bytes;
@@ -25,6 +25,9 @@ pub type Digest = [u8; 32];
 /// Finds the blobs that a value needs.
 type BlobsOf<V> = fn(&V) -> Vec<Digest>;
 
+/// Finds the name and the lineage of a credential.
+type CredentialOf<K, V> = fn(K, V) -> (String, Lineage);
+
 /// The rows of one kind: their keys `K`, their values `V`, and how both are stored. Declare it as a constant.
 pub struct Table<K: 'static, V: 'static> {
     name: &'static str,
@@ -32,6 +35,7 @@ pub struct Table<K: 'static, V: 'static> {
     encode: fn(&V) -> Result<Bytes, String>,
     decode: fn(Bytes) -> Result<V, String>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
+    credentials: Option<(&'static str, CredentialOf<K, V>)>,
     columns: &'static [Column<K, V>],
     readers: Readers<K, V>,
 }
@@ -102,7 +106,16 @@ impl<K, V> Table<K, V> {
         decode: fn(Bytes) -> Result<V, String>,
     ) -> Self {
         let (pattern, readers) = (Pattern(pattern), Readers::ADMINISTRATORS);
-        Self { name, pattern, encode, decode, blobs: None, columns: &[], readers }
+        Self {
+            name,
+            pattern,
+            encode,
+            decode,
+            blobs: None,
+            credentials: None,
+            columns: &[],
+            readers,
+        }
     }
 
     /// Declares all that readers see of a row. A table without columns cannot be read. Never show a secret,
@@ -133,6 +146,15 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn blobs(self, name: &'static str, of: BlobsOf<V>) -> Self {
         Self { blobs: Some((name, of)), ..self }
+    }
+
+    /// Declares that each row is a credential of a kind, such as `S3 access key`. `of` gives its name,
+    /// and its lineage from `Site::lineage`. The revocation of a key lists and deletes the rows that it ends.
+    ///
+    /// A row may arrive later, so ask `aspen_auth::has_ended` at each use. Clients must not write the rows.
+    #[must_use]
+    pub const fn credentials(self, kind: &'static str, of: CredentialOf<K, V>) -> Self {
+        Self { credentials: Some((kind, of)), ..self }
     }
 
     /// A value as it is stored. `TOO_LARGE` if it exceeds a limit of its type.
@@ -254,6 +276,12 @@ pub trait AnyTable: Send + Sync {
     /// The blobs that a row needs. `INTERNAL_ERROR` if the row is damaged.
     fn blobs_of(&self, key: &Key, value: Bytes) -> Result<Vec<Digest>, ApiError>;
 
+    /// The kind of its rows, if they are credentials.
+    fn credential_kind(&self) -> Option<&'static str>;
+
+    /// The name and the lineage of a credential. `None` for other rows, and for damaged rows.
+    fn credential(&self, key: &Key, value: Bytes) -> Option<(String, Lineage)>;
+
     /// Its columns and its readers.
     fn info(&self) -> TableInfo;
 
@@ -289,6 +317,15 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
     fn blobs_of(&self, key: &Key, value: Bytes) -> Result<Vec<Digest>, ApiError> {
         let value = self.decode(key, value)?;
         Ok(self.blobs.map_or_else(Vec::new, |(_, of)| of(&value)))
+    }
+
+    fn credential_kind(&self) -> Option<&'static str> {
+        self.credentials.map(|(kind, _)| kind)
+    }
+
+    fn credential(&self, key: &Key, value: Bytes) -> Option<(String, Lineage)> {
+        let (_, of) = self.credentials?;
+        Some(of(self.parse(key)?, self.decode(key, value).ok()?))
     }
 
     fn info(&self) -> TableInfo {

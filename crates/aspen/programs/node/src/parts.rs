@@ -136,6 +136,7 @@ impl Parts {
         all.part.join(crate::tables::part(&site));
         let WebPart { part, pages: part_pages, doors: part_doors } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
+        node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
         let all = part.services.into_iter().chain([whole.clone() as Arc<dyn Service>]);
         let answers = (all.collect(), part.interceptors);

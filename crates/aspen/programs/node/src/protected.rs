@@ -13,9 +13,10 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 12] = [
+const PROTECTED: [(&str, &str); 13] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "repo"),
+    ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),
     ("_sys:revoked-token/", "token revoke"),
     // These decide who can be a member, and members get the seal key.

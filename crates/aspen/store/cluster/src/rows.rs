@@ -1,6 +1,6 @@
 //! The tables in which the cluster keeps notes about its members.
 
-use aspen_api::{MemberId, record};
+use aspen_api::{Lineage, MemberId, record};
 use aspen_table::{AnyTable, Table};
 use bytes::Bytes;
 
@@ -16,12 +16,14 @@ pub(crate) const TOKEN_KEYS: Table<String, KeyOwner> =
     Table::new("token_keys", "_sys:token-key/{}");
 
 record! {
-    /// Whose key it is, for people.
+    /// Whose key it is, and who has added it.
     pub struct KeyOwner {
         /// The node's number.
         pub node_id: MemberId,
         /// When the key was added, Unix milliseconds.
         pub added_ms: u64,
+        /// The keys behind the caller that has added the node; none for the first node of a cluster.
+        pub lineage: Lineage,
     }
 }
 

@@ -2,12 +2,13 @@
 
 use aspen_api::cluster::{
     AddLearner, AddPeer, BackupPart, ChangeMembership, ClusterMember, ClusterStateResult, Done,
-    ExpungeNode, GetClusterState, GetClusterTicket, GetHealth, GetLeader, GetMembers, GetMetrics,
-    GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck, HealthReason, HealthResult, HealthStatus,
-    InitCluster, LeaderResult, ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult,
-    Ping, Pong, PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveLearner,
-    ReplicationProgress, RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList,
-    TransferLeader, TriggerSnapshot,
+    EndedCredential, EndedCredentials, ExpungeNode, GetClusterState, GetClusterTicket, GetHealth,
+    GetLeader, GetMembers, GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck,
+    HealthReason, HealthResult, HealthStatus, InitCluster, KeyRevocation, LeaderResult,
+    ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
+    PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveLearner, ReplicationProgress,
+    RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList, TransferLeader,
+    TriggerSnapshot,
 };
 use aspen_api::codec::Wire;
 use aspen_api::kv::{
@@ -198,7 +199,21 @@ fn member_samples() -> Vec<Sample> {
             ListTokenKeys { after: Some(token_key().key) },
             TokenKeyList { keys: vec![token_key()] },
         ),
-        Sample::of(RevokeTokenKey { key: token_key().key }, Done {}),
+        Sample::of(
+            RevokeTokenKey {
+                key: token_key().key,
+                keep_before_ms: 300,
+                keep_members: vec![MemberId(3)],
+                is_dry_run: true,
+            },
+            KeyRevocation {
+                ended: vec![EndedCredentials {
+                    kind: "k".into(),
+                    count: 2,
+                    named: vec![EndedCredential { name: "n".into(), since_ms: Some(300) }],
+                }],
+            },
+        ),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
     ]
 }

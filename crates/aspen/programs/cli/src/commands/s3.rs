@@ -2,9 +2,9 @@
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Consistency, Order, ScanKeys};
-use aspen_api::{KeyRange, KeyValueStore};
+use aspen_api::{KeyRange, KeyValueStore, SecretText};
 use aspen_auth::Capability;
-use aspen_auth::s3::{S3Key, id_of, key_row, key_rows};
+use aspen_auth::s3::{CreateS3Key, RevokeS3Key, S3Key, id_of, key_rows};
 use aspen_client::Client;
 use clap::Subcommand;
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
@@ -54,15 +54,11 @@ pub(super) async fn run(client: &Client, command: S3Command) -> Result<Outcome, 
         KeyCommand::Create { name, capabilities } => create(client, name, capabilities).await,
         KeyCommand::Ls => list(client).await,
         KeyCommand::Revoke { id } => {
-            let deleted = client.delete(row(&id)?).await?.was_deleted;
+            let deleted = client.send(RevokeS3Key { id: id.clone() }).await?.was_deleted;
             let json = json!({ "status": "success", "access_key_id": id, "was_deleted": deleted });
             Ok(Outcome::new(json, if deleted { "revoked" } else { "was not there" }))
         }
     }
-}
-
-fn row(id: &str) -> Result<aspen_api::Key, Failure> {
-    key_row(id).map_err(|error| Failure::usage(error.to_string()))
 }
 
 async fn create(
@@ -70,20 +66,15 @@ async fn create(
     name: String,
     capabilities: Vec<Capability>,
 ) -> Result<Outcome, Failure> {
-    if let Some(other) = capabilities.iter().find(|one| one.prefix().is_none()) {
-        return Err(Failure::usage(format!(
-            "an access key does not have the capability {other:?}"
-        )));
-    }
     let (mut id, mut secret) = ([0; 10], [0; 30]);
     OsRng.fill_bytes(&mut id);
     OsRng.fill_bytes(&mut secret);
     let id = format!("ASPEN{}", BASE32_NOPAD.encode(&id));
     let secret = BASE64URL_NOPAD.encode(&secret);
-    let created_ms = net_clock::now().0;
-    let key = S3Key { secret: secret.clone(), name, created_ms, capabilities };
+    let key =
+        CreateS3Key { id: id.clone(), secret: SecretText::new(secret.clone()), name, capabilities };
     key.check().map_err(|error| Failure::usage(error.to_string()))?;
-    client.set(row(&id)?, key.to_bytes()).await?;
+    client.send(key).await?;
     let json = json!({ "status": "success", "access_key_id": id, "secret_access_key": secret });
     Ok(Outcome::new(json, format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}")))
 }

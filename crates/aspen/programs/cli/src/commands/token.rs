@@ -1,9 +1,11 @@
 //! `token`. `create`, `show` and `delegate` work without a cluster.
 
+mod revoke_key;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_api::cluster::{ListTokenKeys, RevokeTokenKey, TokenKey};
+use aspen_api::cluster::{ListTokenKeys, TokenKey};
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::Client;
 use aspen_secrets::RevokeToken;
@@ -12,7 +14,7 @@ use clap::{Args, Subcommand};
 use net_console::Table;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
 use net_crypto::{KeyFile, load_key_file};
-use net_types::{EntityId, UnixMillis};
+use net_types::UnixMillis;
 use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
@@ -38,18 +40,18 @@ Example:
     /// List the keys that sign tokens: those of members and of former members. Needs the capability `admin`.
     #[command(after_help = "Example:\n  aspen-cli token keys")]
     Keys,
-    /// Revoke the key of a former member, and all tokens that it has signed. This cannot be undone. Needs the
-    /// capability `admin`.
+    /// Revoke the key of a former member, its tokens, and all credentials that were created with them. Shows
+    /// what ends, and asks. This cannot be undone. Needs the capability `admin`.
     #[command(after_help = "\
 Use it after a machine was stolen, or before you give its disk away. `token show` prints the key of a token as
 its issuer.
 
-Example:
-  aspen-cli token revoke-key <64 hex>")]
-    RevokeKey {
-        /// The key, as `token keys` prints it.
-        key: EntityId,
-    },
+Examples:
+  aspen-cli token revoke-key <64 hex> --dry-run
+  aspen-cli token revoke-key <64 hex> --keep-member 2,3
+  aspen-cli token revoke-key <64 hex> --keep-before 2026-03-01T08:00:00Z
+  aspen-cli token revoke-key <64 hex> --keep-before now --yes       # the disk was never out of your hands")]
+    RevokeKey(revoke_key::Arguments),
 }
 
 /// What needs no cluster.
@@ -263,18 +265,9 @@ pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcom
         TokenCommand::Offline(command) => offline(&command),
         TokenCommand::Revoke { token } => revoke(client, &token).await,
         TokenCommand::Keys => keys(client).await,
-        TokenCommand::RevokeKey { key } => {
-            client.send(RevokeTokenKey { key }).await?;
-            let json = json!({ "status": "success", "key": key.to_string() });
-            Ok(Outcome::new(json, key.to_string()).with_note(AFTER_A_THEFT))
-        }
+        TokenCommand::RevokeKey(arguments) => revoke_key::run(client, arguments).await,
     }
 }
-
-/// An administrator's token can create things with credentials of their own.
-const AFTER_A_THEFT: &str = "\
-if the key was stolen, what the thief has created still works. Check `token keys`, `repo tokens`, `s3 key ls`, \
-`hook ls`, `job schedule ls`, `plugin ls`, and the orphan tokens and roles of secrets: see docs/cluster.md";
 
 async fn keys(client: &Client) -> Result<Outcome, Failure> {
     let (mut pages, mut keys) = (client.pages(ListTokenKeys { after: None }), Vec::new());

@@ -284,7 +284,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("plugin-keys rm HASH", 0),
     ("token revoke TOKEN", 0),
     ("token keys", 0),
-    ("token revoke-key HASH", NOT_FOUND),
+    ("token revoke-key HASH --yes", NOT_FOUND),
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it without end.

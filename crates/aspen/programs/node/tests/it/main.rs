@@ -58,6 +58,7 @@ mod seal;
 mod secrets;
 mod single;
 mod status;
+mod stolen_key;
 mod tables;
 mod three;
 mod token_keys;

@@ -9,16 +9,16 @@ use crate::process::{Node, until};
 use crate::ran::Ran;
 use crate::tokens::{guarded, issued, key_file};
 
-const GUARD: &str = "--require-token-auth";
+pub(crate) const GUARD: &str = "--require-token-auth";
 
 /// A token that the key of a node has signed.
-fn signed(folder: &TempDir, node: &Node, capability: &str) -> String {
+pub(crate) fn signed(folder: &TempDir, node: &Node, capability: &str) -> String {
     let create = ["token", "create", "--key-file", &key_file(node), "--capability", capability];
     issued(folder, &Cli::of(node), &create)
 }
 
 /// Runs a command with a token, once the node can answer it.
-fn with(node: &Node, token: &str, command: &[&str]) -> Ran {
+pub(crate) fn with(node: &Node, token: &str, command: &[&str]) -> Ran {
     until("an answer", || {
         let ran = Cli::of(node).json(&[&["--token", token], command].concat());
         (![6, 7].contains(&ran.code)).then_some(ran)
@@ -47,7 +47,7 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
     let (app, old_key) = (signed(&folder, &first, "full:app/"), first.field("entity_id"));
     let bob = issued(&folder, &cli, &["--token", &root, "repo", "token", "bob"]);
     let admin = signed(&folder, &second, "admin");
-    let revoke = ["token", "revoke-key", &old_key];
+    let revoke = ["token", "revoke-key", &old_key, "--keep-before", "now", "--yes"];
     assert_eq!(with(&first, &admin, &revoke).refusal(), (1, "CONFLICT".into()), "a member");
 
     with(&first, &root, &["cluster", "change-membership", &two.to_string(), "--force"]).json();
@@ -98,7 +98,7 @@ fn tokens_and_revocations_survive_a_restore_and_new_keys_count_only_in_their_clu
     let new = signed(&folder, &one, "admin");
     assert_refused(&first, &new, "not trusted");
     assert_refused(&other, &new, "not trusted");
-    with(&one, &new, &["token", "revoke-key", &first.field("entity_id")]).json();
+    with(&one, &new, &["token", "revoke-key", &first.field("entity_id"), "--yes"]).json();
     assert_refused(&one, &root, "revoked");
     with(&other, &root, &["cluster", "status"]).json();
 }

@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex};
 
 use aspen_api::service::Origin;
 use aspen_api::{
-    Action, ApiError, ClientId, ErrorCode, KeySet, NamedRight, Needs, RequestFrame, RequestId,
-    Right,
+    Action, ApiError, ClientId, ErrorCode, KeySet, Lineage, NamedRight, Needs, RequestFrame,
+    RequestId, Right,
 };
 use aspen_auth::{Rejection, TokenId, Verified, Verifier};
 use bytes::Bytes;
@@ -63,6 +63,8 @@ pub struct Permit {
     pub rights: Option<Arc<[NamedRight]>>,
     /// The ids of the token and of all that it derives from. Revoking any of them ends it.
     pub tokens: Vec<TokenId>,
+    /// See [`Verified::sponsors`].
+    pub sponsors: Lineage,
     /// The team whose shares the caller uses; `None` for an administrator.
     pub team: Option<String>,
 }
@@ -70,11 +72,11 @@ pub struct Permit {
 impl Permit {
     /// What the holder of a valid token may do. `FORBIDDEN` if the token does not cover `needs`.
     pub(super) fn of(verified: Verified, needs: &Needs<'_>) -> Result<Self, ApiError> {
-        let Verified { grant, chain, team, .. } = verified;
+        let Verified { grant, chain, team, sponsors, .. } = verified;
         let permitted = grant.permits(needs);
         let reach =
             permitted.map_err(|error| ApiError::new(ErrorCode::Forbidden, error.to_string()))?;
-        Ok(Self { reach, rights: grant.named_rights(), tokens: chain, team })
+        Ok(Self { reach, rights: grant.named_rights(), tokens: chain, sponsors, team })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The running node. Each method passes the call to the part that does it.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aspen_api::cluster::{
@@ -15,6 +15,7 @@ use aspen_api::{
 };
 use aspen_auth::Verified;
 use aspen_kv::{ReplicatedState, Store};
+use aspen_table::AnyTable;
 use bytes::Bytes;
 use net_log::EntryId;
 use net_types::{EntityId, Instant, PeerAddr, lock};
@@ -23,8 +24,7 @@ use tokio::sync::{Notify, watch};
 use super::auth::{AuthContext, Issuers, Permit};
 use super::consensus::{Consensus, MembersWatch};
 use super::members::{Changed, Members};
-use super::read::ensure_none_revoked;
-use super::replica::{Forwarding, NodeStore, Replica};
+use super::replica::{Forwarding, NodeStore, Replica, ensure_none_revoked};
 use super::search::VoterProbe;
 use super::upkeep::{Backup, Upkeep};
 use crate::condition::{Condition, ensure};
@@ -54,6 +54,8 @@ pub(super) struct Parts {
     /// Tells when a token may have been revoked.
     pub(super) revocations: watch::Sender<()>,
     pub(super) issuers: Mutex<Issuers>,
+    /// The tables of all systems whose rows are credentials.
+    pub(super) credentials: OnceLock<Vec<&'static dyn AnyTable>>,
 }
 
 impl ClusterNode {
@@ -67,7 +69,8 @@ impl ClusterNode {
     pub async fn verify_token(&self, origin: Origin, token: Bytes) -> Result<Verified, ApiError> {
         let call = self.auth_context(origin, Some(&token));
         let verified = self.0.consensus.config.authorizer.verify(&call, &token)?;
-        ensure_none_revoked(self.0.replica.reader.clone(), verified.chain.clone(), false).await?;
+        let (tokens, sponsors) = (verified.chain.clone(), verified.sponsors.clone());
+        ensure_none_revoked(self.0.replica.clone(), tokens, sponsors, false).await?;
         Ok(verified)
     }
 
@@ -228,7 +231,7 @@ impl ClusterNode {
     /// its number or its identity, if it does not answer, if it has a cluster of its own, and if it
     /// was expunged.
     pub async fn add_learner(&self, id: MemberId, addr: PeerAddr) -> Changed {
-        self.0.members.add_learner(id, addr).await
+        self.0.members.add_learner(id, addr, None).await
     }
 
     /// Makes a learner a voter, and removes `replace` from the voters in the same change.
@@ -324,7 +327,7 @@ impl Guard for ClusterNode {
         {
             permit = Permit::of(config.authorizer.verify(&call, token)?, &needs())?;
         }
-        let Permit { reach, rights, tokens, team } = permit;
+        let Permit { reach, rights, tokens, sponsors, team } = permit;
         let is_service = call.is_service(frame)?;
         let request_id = call.request_id(frame, is_service);
         let token = token.cloned().map(ShownToken);
@@ -332,8 +335,8 @@ impl Guard for ClusterNode {
         if tokens.is_empty() {
             return Ok((caller, None));
         }
-        let (reader, is_for_leader) = (self.0.replica.reader.clone(), kind.is_for_leader());
-        Ok((caller, Some(Box::pin(ensure_none_revoked(reader, tokens, is_for_leader)))))
+        let (replica, is_for_leader) = (self.0.replica.clone(), kind.is_for_leader());
+        Ok((caller, Some(Box::pin(ensure_none_revoked(replica, tokens, sponsors, is_for_leader)))))
     }
 
     fn token_change(&self, origin: Origin, frame: &RequestFrame) -> BoxFuture<'static, ()> {

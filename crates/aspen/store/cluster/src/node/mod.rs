@@ -5,8 +5,8 @@
 //! wait and call openraft.
 //!
 //! Invariant: a module names only those before it, in the order `consensus`, `search`, `read`, `write`,
-//! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`, `folder`,
-//! `start`.
+//! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`,
+//! `key_revocation`, `folder`, `start`.
 
 mod auth;
 mod config;
@@ -14,6 +14,7 @@ mod consensus;
 mod errors;
 mod folder;
 mod handle;
+mod key_revocation;
 mod member;
 mod members;
 mod read;

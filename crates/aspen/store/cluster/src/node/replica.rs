@@ -4,12 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::kv::Consistency;
+use aspen_api::kv::{Consistency, ReadKey};
 use aspen_api::lease::{LeaseKeepalive, LeaseKeepaliveResult};
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_api::{
-    ApiError, ErrorCode, KeySet, Request, RequestFrame, RequestId, Response, unreadable_answer,
+    ApiError, ErrorCode, KeySet, Lineage, Request, RequestFrame, RequestId, Response,
+    unreadable_answer,
 };
+use aspen_auth::{Rejection, TokenId, has_ended, revocation_key};
 use aspen_kv::{Command, Mutation, Query, ReplicatedState, Reply, Store, Watchers};
 use bytes::Bytes;
 use net_types::{EntityId, PeerAddr};
@@ -18,6 +20,7 @@ use tokio::time::Instant;
 
 use super::read::Reader;
 use super::write::{Keepalives, Proposer};
+use crate::condition::ensure;
 
 /// Time for the cluster to elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
@@ -30,6 +33,28 @@ pub(crate) struct Replica {
     pub(super) proposer: Arc<Proposer>,
     pub(super) reader: Arc<Reader>,
     pub(super) keepalives: Arc<Keepalives>,
+}
+
+/// `UNAUTHORIZED` if a token or a sponsor was revoked; another error if that cannot be read. What only the
+/// leader answers is judged by all that was acknowledged before: a new leader may not have applied it yet.
+pub(super) async fn ensure_none_revoked(
+    replica: Replica,
+    tokens: Vec<TokenId>,
+    sponsors: Lineage,
+    is_for_leader: bool,
+) -> Result<(), ApiError> {
+    let revoked = || ApiError::new(ErrorCode::Unauthorized, Rejection::Revoked.to_string());
+    let reader = &replica.reader;
+    if is_for_leader && reader.consensus.is_new_leader() {
+        reader.wait_until(Consistency::Linearizable).await?;
+    }
+    let consistency = Consistency::Stale;
+    for token in &tokens {
+        let read = ReadKey { key: revocation_key(token), consistency, revision: None };
+        let found = reader.answer(consistency, &read).await?;
+        ensure(found.item.is_none(), revoked)?;
+    }
+    ensure(!has_ended(&sponsors, &Store(replica), consistency).await?, revoked)
 }
 
 impl ReplicatedState for Replica {

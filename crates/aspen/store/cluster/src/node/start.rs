@@ -169,7 +169,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         tasks: Mutex::default(),
     });
     let backup = Backup::default();
-    let (drains, revocations, issuers) = Default::default();
+    let (drains, revocations, issuers, credentials) = Default::default();
     Parts {
         consensus,
         condition,
@@ -182,6 +182,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         drains,
         revocations,
         issuers,
+        credentials,
     }
 }
 

@@ -7,19 +7,19 @@
 
 use std::time::Duration;
 
-use aspen_api::cluster::{Done, ListTokenKeys, TokenKey, TokenKeyList};
-use aspen_api::kv::{BatchRead, Consistency, WriteOperation};
+use aspen_api::cluster::{AddLearner, ListTokenKeys, TokenKey, TokenKeyList};
+use aspen_api::kv::{BatchRead, Consistency};
 use aspen_api::limits::MAX_LISTED_TOKEN_KEYS;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId};
-use aspen_auth::{TokenId, revocation_key};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage};
+use aspen_auth::{key_revocation, lineage_of};
 use aspen_table::{AnyStore, Update};
-use bytes::Bytes;
 use net_types::{EntityId, lock};
 
 use super::ClusterNode;
+use super::members::Changed;
 use crate::condition::ensure;
-use crate::rows::{EXPUNGED, KeyOwner, TOKEN_KEYS};
+use crate::rows::{KeyOwner, TOKEN_KEYS};
 
 /// Wait before the leader tries again to record keys.
 const RECORD_PAUSE: Duration = Duration::from_millis(200);
@@ -79,7 +79,8 @@ impl ClusterNode {
             let key = member.addr.entity_id;
             let is_known = lock(&self.0.issuers).keys.contains(&key);
             if !is_known && TOKEN_KEYS.get(&store, &key.to_string()).await?.is_none() {
-                let owner = KeyOwner { node_id: member.node_id, added_ms: self.wall().0 };
+                let (added_ms, lineage) = (self.wall().0, Lineage::default());
+                let owner = KeyOwner { node_id: member.node_id, added_ms, lineage };
                 store.write(vec![TOKEN_KEYS.set(&key.to_string(), &owner)?]).await?;
             }
         }
@@ -101,7 +102,7 @@ impl ClusterNode {
         if rows.is_empty() {
             return Ok(TokenKeyList { keys: Vec::new() });
         }
-        let keys = rows.iter().map(|(key, _)| revocation_key(&TokenId::of_issuer(key))).collect();
+        let keys = rows.iter().map(|(key, _)| key_revocation(key)).collect();
         let read = BatchRead { keys, consistency: Consistency::Linearizable, revision: None };
         let marks = store.batch_read(read).await?.items;
         let keys = rows.into_iter().zip(marks).map(|((key, owner), mark)| TokenKey {
@@ -114,43 +115,22 @@ impl ClusterNode {
         Ok(TokenKeyList { keys: keys.collect() })
     }
 
-    pub(crate) async fn revoke_token_key(
-        &self,
-        caller: &Caller,
-        key: EntityId,
-    ) -> Result<Done, ApiError> {
-        self.ensure_members_sign()?;
-        let (store, name) = (self.store(), key.to_string());
-        let row = TOKEN_KEYS.get(&store, &name).await?;
-        let mut members = self.cluster_state().nodes.into_iter();
-        if let Some(member) = members.find(|member| member.addr.entity_id == key) {
-            return Err(of_a_member(member.node_id));
-        }
-        ensure(row.is_some(), || {
-            let text = "the cluster has no such key; list the keys with \"aspen-cli token keys\"";
-            ApiError::new(ErrorCode::NotFound, text)
-        })?;
-        self.ensure_keeps_access(caller, key).await?;
-        let mark = WriteOperation::set(revocation_key(&TokenId::of_issuer(&key)), Bytes::new());
-        // As a member, its owner could do everything without a token.
-        store.write(vec![mark, EXPUNGED.set(&name, &Bytes::new())?]).await?;
-        tracing::info!(entity_id = %key, "the tokens of a key are revoked");
-        Ok(Done {})
+    /// Adds a node whose key ends with the key behind the caller.
+    pub(crate) async fn add_learner_for(&self, caller: &Caller, add: AddLearner) -> Changed {
+        let lineage = self.lineage_of(caller).await?;
+        self.0.members.add_learner(add.node_id, add.addr, Some(lineage)).await
     }
 
-    /// `CONFLICT` if the caller would revoke its own token.
-    async fn ensure_keeps_access(&self, caller: &Caller, key: EntityId) -> Result<(), ApiError> {
-        let Some(token) = &caller.token else { return Ok(()) };
-        // An invalid token comes this far only on a node that checks none.
-        let verified = self.verify_token(caller.origin, token.0.clone()).await;
-        ensure(!verified.is_ok_and(|verified| verified.root == key), || {
-            let text = "this key has signed your own token. First create another one on a member, and use it \
-                        here: aspen-cli token create --key-file DATA_DIR/node_key --capability admin";
-            ApiError::new(ErrorCode::Conflict, text)
-        })
+    /// The keys that the rights of a caller depend on. `UNAUTHORIZED` if it shows an invalid token.
+    pub(super) async fn lineage_of(&self, caller: &Caller) -> Result<Lineage, ApiError> {
+        let token = match &caller.token {
+            Some(token) => Some(self.verify_token(caller.origin, token.0.clone()).await?),
+            None => None,
+        };
+        Ok(lineage_of(token.as_ref(), caller.origin, self.0.consensus.config.addr.entity_id))
     }
 
-    fn ensure_members_sign(&self) -> Result<(), ApiError> {
+    pub(super) fn ensure_members_sign(&self) -> Result<(), ApiError> {
         ensure(!self.0.consensus.config.authorizer.has_fixed_issuers(), || {
             let text = "the cluster trusts only the keys of --trusted-root-key; to end the trust in a key, \
                         remove it from that setting on all nodes";
@@ -165,12 +145,4 @@ enum Until {
     /// Until all rows were read once.
     Current,
     Stopped,
-}
-
-fn of_a_member(id: MemberId) -> ApiError {
-    let text = format!(
-        "this is the key of node {id}, and a member may do everything. First run \"aspen-cli cluster \
-         expunge {id}\""
-    );
-    ApiError::new(ErrorCode::Conflict, text)
 }

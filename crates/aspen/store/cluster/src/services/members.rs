@@ -53,8 +53,8 @@ impl Service for MembersService {
                 &self,
                 |s, caller, _: GetClusterTicket| async move { s.0.ticket_text(caller.origin) },
             )
-            .on(&self, |s, _, request: AddLearner| async move {
-                s.0.add_learner(request.node_id, request.addr).await
+            .on(&self, |s, caller, request: AddLearner| async move {
+                s.0.add_learner_for(&caller, request).await
             })
             .on(&self, |s, _, request: PromoteLearner| async move {
                 s.0.promote(request.learner_id, request.replace_node, request.is_force).await
@@ -80,7 +80,7 @@ impl Service for MembersService {
             .on(&self, |s, _, request: ReadBackup| async move { s.0.read_backup(request).await })
             .on(&self, |s, _, list: ListTokenKeys| async move { s.0.list_token_keys(list).await })
             .on(&self, |s, caller, request: RevokeTokenKey| async move {
-                s.0.revoke_token_key(&caller, request.key).await
+                s.0.revoke_token_key(&caller, request).await
             })
             .on(&self, |s, _, _: TriggerSnapshot| async move {
                 s.0.ensure_initialized()?;

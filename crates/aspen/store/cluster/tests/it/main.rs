@@ -8,6 +8,7 @@ mod cluster;
 mod members;
 mod mesh;
 mod restart;
+mod revocations;
 mod sim;
 mod transport;
 mod trust;

@@ -142,7 +142,7 @@ fn copy_files(from: &dyn Disk, to: &dyn Disk) {
 }
 
 /// What the disk of a node holds now.
-fn copy(disk: &MemoryDisk) -> MemoryDisk {
+pub(crate) fn copy(disk: &MemoryDisk) -> MemoryDisk {
     let copied = MemoryDisk::new();
     copy_files(disk, &copied);
     for name in ["log", "state"] {
@@ -234,8 +234,8 @@ async fn a_member_without_a_quorum_accepts_the_keys_that_it_has_and_refuses_no_o
     let mut cluster = TestCluster::formed(2).await;
     let leader = cluster.leader().await;
     let row = key(&format!("_sys:token-key/{}", former.entity_id()));
-    // The key of node 9, added at time 0.
-    cluster.nodes[&leader].store().set(row, Bytes::from_static(&[9, 0])).await.unwrap();
+    // The key of node 9, added at time 0 by no other key.
+    cluster.nodes[&leader].store().set(row, Bytes::from_static(&[9, 0, 0])).await.unwrap();
     cluster.stop(3 - leader).await;
     cluster.stop(leader).await;
     cluster.start(leader).await;

@@ -117,6 +117,8 @@ record! {
         pub chain: Bytes [32 * MAX_CHAIN_IDS],
         /// When the first of them expires, in Unix milliseconds.
         pub expires_ms: u64,
+        /// The keys behind the caller for whom a member has signed the token.
+        pub sponsors: aspen_api::Lineage,
     }
 
     /// A line of a file in a patch.

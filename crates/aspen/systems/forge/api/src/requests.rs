@@ -170,8 +170,8 @@ record! {
     pub struct ListedToken {
         /// Its id, in 64 hexadecimal digits.
         pub id: String [64],
-        /// The key of the member that has signed it.
-        pub issuer: net_types::EntityId,
+        /// The keys that it ends with: the key behind its creator, and the key that has signed it.
+        pub lineage: aspen_api::Lineage,
         /// The name of its holder.
         pub holder: String [MAX_HOLDER_NAME_BYTES],
         /// What it allows.

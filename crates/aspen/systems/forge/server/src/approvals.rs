@@ -2,15 +2,18 @@
 //!
 //! Another token of the same person does not keep an approval alive: the revoked token may have been stolen.
 
-use aspen_auth::{TokenId, Verified};
+use aspen_api::kv::Consistency;
+use aspen_auth::{TokenId, Verified, has_ended};
 use aspen_forge::{Credential, State, Summary};
 
+use crate::edit::retry;
 use crate::{ApiResult, Forge, rows};
 
 /// What an approval remembers of a token.
 pub(crate) fn credential(token: &Verified) -> Credential {
     let chain = token.chain.iter().flat_map(|id| id.0).collect();
-    Credential { chain, expires_ms: token.valid.1.saturating_add(1).saturating_mul(1_000) }
+    let expires_ms = token.valid.1.saturating_add(1).saturating_mul(1_000);
+    Credential { chain, expires_ms, sponsors: token.sponsors.clone() }
 }
 
 impl Forge {
@@ -23,10 +26,11 @@ impl Forge {
         // The mark of a revocation expires with its token, so the clock is read afterwards.
         let now_ms = self.site.member.latest_wall().0;
         for approval in &mut patch.approvals {
-            let Credential { chain, expires_ms } = &approval.credential;
+            let Credential { chain, expires_ms, sponsors } = &approval.credential;
             let revoked =
                 marks.by_ref().take(chain.len() / size_of::<TokenId>()).filter(|is| *is).count();
-            approval.is_lapsed = revoked > 0 || *expires_ms <= now_ms;
+            let has_ended = || has_ended(sponsors, &self.site.store, Consistency::Linearizable);
+            approval.is_lapsed = revoked > 0 || *expires_ms <= now_ms || retry(has_ended).await?;
         }
         Ok(())
     }

@@ -62,7 +62,10 @@ pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
     Table::new("open_patches", "forge:open/{}/{}");
 /// The tokens that members have signed for people, by id.
 pub(crate) const TOKENS: Table<String, ListedToken> =
-    Table::new("issued_tokens", "_sys:issued-token/{}");
+    Table::<String, ListedToken>::new("issued_tokens", "_sys:issued-token/{}")
+        .credentials("repository token", |id, token| {
+            (format!("{id:.8} of {}", token.holder), token.lineage)
+        });
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &REPOS,
     &REMOVED,

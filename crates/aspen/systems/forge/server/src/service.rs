@@ -60,8 +60,8 @@ impl Service for ForgeService {
     fn routes(self: Arc<Self>) -> Routes {
         review_routes(repo_routes(&self.forge), &self.forge)
             .on(&self.forge, mesh::open)
-            .on(&self.forge, |forge, _, request: IssueToken| async move {
-                forge.issue_token(request).await
+            .on(&self.forge, |forge, caller, request: IssueToken| async move {
+                forge.issue_token(&caller, request).await
             })
             .on(&self.forge, |forge, _, _: ListTokens| async move { forge.list_tokens().await })
             .on(&self.forge, |forge, _, request: RevokeTokens| async move {

@@ -3,9 +3,9 @@
 //! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name.
 
 use aspen_api::kv::{Lifetime, WriteOperation};
-use aspen_api::service::Origin;
+use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, Scope};
-use aspen_auth::{Audience, Claims, Token, TokenId, revocation_key};
+use aspen_auth::{Audience, Claims, Token, TokenId, Verified, revocation_key};
 use aspen_forge::limits::{MAX_ISSUED_TOKEN_SECONDS, MAX_ISSUED_TOKENS};
 use aspen_forge::requests::{IssueToken, IssuedToken, ListedToken, RevokeTokens, TokenList};
 use data_encoding::HEXLOWER;
@@ -42,7 +42,11 @@ impl Forge {
         Ok(valid)
     }
 
-    pub(crate) async fn issue_token(&self, request: IssueToken) -> ApiResult<IssuedToken> {
+    pub(crate) async fn issue_token(
+        &self,
+        caller: &Caller,
+        request: IssueToken,
+    ) -> ApiResult<IssuedToken> {
         let IssueToken { holder, capabilities, ttl_seconds } = request;
         if !(1..=MAX_ISSUED_TOKEN_SECONDS).contains(&ttl_seconds) {
             return Err(invalid("a token is valid for at least one second and at most five years"));
@@ -55,40 +59,40 @@ impl Forge {
             Claims::root(issuer, Audience::Bearer {}, capabilities.clone(), now, now + ttl_seconds);
         let nonce = Some([random(), random()].map(u64::to_le_bytes).concat().into());
         let token = Claims { nonce, ..claims }
+            .sponsored(&self.site.lineage(caller).await?)
             .named(&holder)
             .and_then(|claims| Token::sign_with(claims, &*self.site.sign))
             .map_err(|error| invalid(error.to_string()))?;
-        self.ensure_trusted(&token).await?;
+        let lineage = self.ensure_trusted(&token).await?.lineage();
         let _adding = self.creating.lock().await;
         if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
             let advice = "revoke some with \"aspen-cli repo revoke\"";
             return Err(too_large(format!("the cluster has {MAX_ISSUED_TOKENS} tokens; {advice}")));
         }
         let (id, expires_ms) = (token.id(), (now + ttl_seconds) * 1_000);
-        let listed = ListedToken { id: id.to_string(), issuer, holder, capabilities, expires_ms };
+        let listed = ListedToken { id: id.to_string(), lineage, holder, capabilities, expires_ms };
         self.site.store.write(vec![TOKENS.set(&listed.id, &listed)?]).await?;
         Ok(IssuedToken { token: token.to_text(), expires_ms })
     }
 
-    async fn ensure_trusted(&self, token: &Token) -> ApiResult<()> {
+    async fn ensure_trusted(&self, token: &Token) -> ApiResult<Verified> {
         match (self.site.check_token)(Origin::Process, token.record().clone()).await {
             Err(error) if error.code == ErrorCode::Unauthorized => {
                 let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
                             \"aspen-cli token create --name NAME\" and one of these keys";
                 Err(ApiError::new(ErrorCode::FeatureDisabled, text))
             }
-            checked => checked.map(drop),
+            checked => checked,
         }
     }
 
     pub(crate) async fn list_tokens(&self) -> ApiResult<TokenList> {
         let mut tokens = Vec::new();
-        // `token revoke` and `token revoke-key` leave the row of a token.
+        // `token revoke` leaves the row of a token.
         for batch in self.listed(false).await?.chunks(BATCH) {
-            let ids = batch.iter().flat_map(|(id, token)| [*id, TokenId::of_issuer(&token.issuer)]);
+            let ids = batch.iter().map(|(id, _)| *id);
             let revoked = rows::revoked(&self.site.store, ids.collect()).await?;
-            let valid =
-                batch.iter().zip(revoked.chunks(2)).filter(|(_, marks)| !marks.contains(&true));
+            let valid = batch.iter().zip(revoked).filter(|(_, is_revoked)| !is_revoked);
             tokens.extend(valid.map(|((_, token), _)| token.clone()));
         }
         tokens.sort_by(|one, other| {

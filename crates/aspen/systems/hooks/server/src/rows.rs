@@ -1,7 +1,7 @@
 //! The tables of hooks.
 
 use aspen_api::limits::MAX_CLUSTER_PEERS;
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId, Revision, choice, record};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, MemberId, Revision, choice, record};
 use aspen_hooks::limits::{MAX_HOOK_SCRIPT_BYTES, MAX_HOOK_TEXT_BYTES, MAX_WEBHOOK_HEADERS};
 use aspen_hooks::{Header, Hook, HookName};
 use aspen_table::{AnyTable, Column, Table};
@@ -28,7 +28,8 @@ pub(crate) const CURSORS: Table<HookName, Cursor> =
     Table::new("hook_cursors", "_sys:hook/cursor/{}");
 /// By hook and id.
 pub(crate) const URLS: Table<(HookName, String), Url> =
-    Table::new("hook_urls", "_sys:hook/url/{}/{}");
+    Table::<(HookName, String), Url>::new("hook_urls", "_sys:hook/url/{}/{}")
+        .credentials("hook URL", |(hook, id), url| (format!("{id} of {hook}"), url.lineage));
 pub(crate) const TABLES: &[&dyn AnyTable] = &[&HOOKS, &REMOVED, &CURSORS, &URLS];
 
 choice! {
@@ -96,6 +97,8 @@ record! {
         pub hash: Bytes [32],
         /// Its end by the wall clock. The row's time to live only cleans up: it does not count outages.
         pub expires_ms: u64,
+        /// The keys that it ends with.
+        pub lineage: Lineage,
     }
 
     /// How far a hook has come.

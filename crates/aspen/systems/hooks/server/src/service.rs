@@ -321,11 +321,11 @@ impl HookService {
 
     async fn create_url(
         self: Arc<Self>,
-        _: Caller,
+        caller: Caller,
         create: CreateHookUrl,
     ) -> ApiResult<NewHookUrl> {
         let _adding = self.adding.lock().await;
-        urls::create(&self.hooks.site, create).await
+        urls::create(&self.hooks.site, &caller, create).await
     }
 
     async fn revoke_url(

@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::kv::{Consistency, Lifetime};
+use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, SecretText};
 use aspen_door::{Access, Refusal, Web};
 use aspen_hooks::limits::{MAX_HOOK_DATA_BYTES, MAX_HOOK_URL_LIFETIME, MAX_HOOK_URLS};
 use aspen_hooks::requests::{CreateHookUrl, HookUrl, NewHookUrl};
 use aspen_hooks::{EventType, HookName};
 use aspen_jobs::requests::GetJobStats;
-use aspen_part::Site;
-use aspen_table::Row;
+use aspen_part::{Site, has_ended};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path};
 use axum::http::{StatusCode, header};
@@ -51,7 +51,11 @@ pub(crate) async fn list(site: &Site, name: &HookName) -> ApiResult<Vec<HookUrl>
     Ok(urls.filter(|url| now < url.expires_ms).take(MAX_HOOK_URLS).collect())
 }
 
-pub(crate) async fn create(site: &Site, create: CreateHookUrl) -> ApiResult<NewHookUrl> {
+pub(crate) async fn create(
+    site: &Site,
+    caller: &Caller,
+    create: CreateHookUrl,
+) -> ApiResult<NewHookUrl> {
     let CreateHookUrl { name, ttl_ms } = create;
     if ttl_ms == 0 || Duration::from_millis(ttl_ms) > MAX_HOOK_URL_LIFETIME {
         return Err(invalid("the lifetime of a URL must be more than zero and at most five years"));
@@ -66,7 +70,8 @@ pub(crate) async fn create(site: &Site, create: CreateHookUrl) -> ApiResult<NewH
     let (hash, id) = digest(&secret);
     let expires_ms = site.member.wall().0.saturating_add(ttl_ms);
     let key = &(name.clone(), id.clone());
-    let url = &Url { hash: hash.as_bytes().to_vec().into(), expires_ms };
+    let lineage = site.lineage(caller).await?;
+    let url = &Url { hash: hash.as_bytes().to_vec().into(), expires_ms, lineage };
     let add = |txn: aspen_table::Txn| async move {
         txn.set_with_lifetime(&URLS, key, url, Lifetime::Ttl { ttl_ms });
         txn.get(&HOOKS, &key.0).await?.ok_or_else(|| rows::no_hook(&key.0))
@@ -128,19 +133,23 @@ impl Page {
     /// Checks a URL, and the rate of its hook.
     async fn admit(&self, name: &HookName, secret: &str) -> ApiResult<()> {
         let (hash, id) = digest(secret);
-        // Hashes compare in constant time.
-        let is_valid = |row: Option<Row<_, Url>>| {
+        let (store, key) = (&self.site.store, &(name.clone(), id));
+        let is_valid = |consistency| async move {
+            let url = URLS.get_with(store, key, consistency).await?.map(|row| row.value);
             let now_ms = self.site.member.latest_wall().0;
-            row.is_some_and(|row| hash == *row.value.hash && now_ms < row.value.expires_ms)
+            // Hashes compare in constant time.
+            match url.filter(|url| hash == *url.hash && now_ms < url.expires_ms) {
+                Some(url) => has_ended(&url.lineage, store, consistency).await.map(|has| !has),
+                None => Ok(false),
+            }
         };
-        let (store, key) = (&self.site.store, (name.clone(), id));
         // Strangers cost only a local read once their bucket is empty. Until then the leader is asked, because
         // this node may not have applied a new URL yet.
-        let is_known = is_valid(URLS.get_with(store, &key, Consistency::Stale).await?);
+        let is_known = is_valid(Consistency::Stale).await?;
         if !lock(&self.rates).take(is_known.then(|| name.clone()), Instant::now()) {
             return Err(if is_known { too_many("too many requests") } else { unknown() });
         }
-        if is_valid(URLS.get(store, &key).await?) { Ok(()) } else { Err(unknown()) }
+        if is_valid(Consistency::Linearizable).await? { Ok(()) } else { Err(unknown()) }
     }
 
     async fn trigger(&self, name: &str, secret: &str, body: &[u8]) -> ApiResult<Response> {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use aspen_api::kv::Consistency;
 use aspen_api::{Action, ErrorCode};
-use aspen_auth::Capability;
 use aspen_auth::s3::S3Key;
+use aspen_auth::{Capability, has_ended};
 use async_trait::async_trait;
 use net_door::Client;
 use s3s::access::{S3Access, S3AccessContext};
@@ -73,10 +73,15 @@ impl Rights {
 
 impl Access {
     async fn key(&self, id: &str) -> S3Result<S3Key> {
-        match KEYS.get_with(&self.0, &id.to_owned(), Consistency::Stale).await {
-            Ok(Some(row)) => Ok(row.value),
-            Err(error) if error.code != ErrorCode::TooLarge => Err(failed(error)),
-            _ => Err(s3_error!(InvalidAccessKeyId, "no access key {id}")),
+        let unknown = || s3_error!(InvalidAccessKeyId, "no access key {id}");
+        let key = match KEYS.get_with(&self.0, &id.to_owned(), Consistency::Stale).await {
+            Ok(Some(row)) => row.value,
+            Err(error) if error.code != ErrorCode::TooLarge => return Err(failed(error)),
+            _ => return Err(unknown()),
+        };
+        match has_ended(&key.lineage, &self.0, Consistency::Stale).await.map_err(failed)? {
+            true => Err(unknown()),
+            false => Ok(key),
         }
     }
 }
@@ -174,5 +179,29 @@ impl S3Access for Access {
 
     async fn upload_part_copy(&self, request: &mut S3Request<UploadPartCopyInput>) -> S3Result<()> {
         rights(request)?.ensure_source(&request.input.copy_source)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use aspen_api::codec::Wire;
+    use aspen_api::{KeyValueStore, Lineage, UnixMillis};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_key_that_is_written_after_the_revocation_of_its_sponsor_is_refused() {
+        let store = AnyStore::new(aspen_kv::Store(Arc::new(aspen_kv::MemoryStore::new())));
+        let (sponsor, id) = (net_types::EntityId([7; 32]), "ID".to_owned());
+        store.set(aspen_auth::key_revocation(&sponsor), 10u64.to_bytes()).await.unwrap();
+        for (created_ms, is_kept) in [(9, true), (10, false)] {
+            let lineage = Lineage::default().bound_to(sponsor).derive(UnixMillis(created_ms));
+            let (secret, name, capabilities) = Default::default();
+            let key = S3Key { secret, name, created_ms, capabilities, lineage };
+            store.write(vec![KEYS.set(&id, &key).unwrap()]).await.unwrap();
+            assert_eq!(Access(store.clone()).key(&id).await.is_ok(), is_kept);
+        }
     }
 }

@@ -14,6 +14,7 @@ mod conditions;
 mod door;
 mod front;
 mod gate;
+mod keys;
 pub mod limits;
 mod listing;
 mod names;

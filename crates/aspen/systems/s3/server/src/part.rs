@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::catalog::Catalog;
 use crate::door::S3Door;
+use crate::keys::KeyService;
 use crate::limits::DEFAULT_S3_MEMORY_MIB;
 use crate::names::Names;
 use crate::origins::Origins;
@@ -51,7 +52,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     let (leader, catalog) = (site.clone(), Catalog(site.store.clone(), site.member.clone()));
     let rows = catalog.clone();
     let tidy = async move { leader.while_leading(|_| tidy::run(&catalog)).await };
-    let part = Part::default().tables(&TABLES).work(tidy);
+    let part = Part::service(KeyService(site.clone().into())).tables(&TABLES).work(tidy);
     let Some(port) = settings.s3_port else { return Ok(part.into()) };
     let names = Names::new(&settings.s3_names).map_err(|name| {
         InvalidSetting::new(

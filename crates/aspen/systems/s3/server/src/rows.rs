@@ -38,13 +38,14 @@ pub(crate) const UPLOADS: Table<Path, UploadRow> =
 pub(crate) const PARTS: Table<(String, Hex), PartRow> =
     Table::<_, PartRow>::json("s3_parts", "_system:s3:p:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0]);
-/// Access keys, which the command line writes. A key with unknown fields is refused: they may restrict it.
+/// Access keys. A key with unknown fields is refused: they may restrict it.
 pub(crate) const KEYS: Table<String, S3Key> = Table::<String, S3Key>::with_codec(
     "s3_keys",
     "_system:s3:key:{}",
-    |key| Ok(key.to_bytes()),
+    |key| key.check().map(|()| key.to_bytes()).map_err(|error| error.to_string()),
     |bytes| S3Key::from_bytes(bytes).map_err(|error| error.to_string()),
 )
+.credentials("S3 access key", |id, key| (format!("{id} {}", key.name), key.lineage))
 .columns(&[
     Column::text("access_key_id", |id, _| id.clone()),
     Column::text("name", |_, key| key.name.clone()),

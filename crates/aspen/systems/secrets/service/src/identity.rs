@@ -1,7 +1,7 @@
 //! Who calls: the token of a call, and what it allows.
 
 use aspen_api::service::Origin;
-use aspen_api::{ErrorCode, SecretText};
+use aspen_api::{ErrorCode, Lineage, SecretText};
 use aspen_auth::TokenId;
 
 use crate::Failure;
@@ -23,6 +23,8 @@ pub(crate) struct Identity {
     pub(crate) known: Option<Known>,
     /// A capability token and the tokens that it was delegated from.
     pub(crate) issuers: Vec<String>,
+    /// The keys that the token ends with.
+    pub(crate) lineage: Lineage,
     /// Seconds for which a capability token is still valid.
     pub(crate) seconds_left: u64,
 }
@@ -84,6 +86,7 @@ impl System {
             policies: known.token.policies.clone(),
             seconds_left: known.token.seconds_left(now_ms),
             issuers: known.token.issuers.clone(),
+            lineage: known.token.lineage.clone(),
             known: Some(known),
         };
         Ok((identity, view))
@@ -142,6 +145,7 @@ impl System {
             policies: policy::names(policies),
             known: None,
             issuers,
+            lineage: verified.lineage(),
             seconds_left: verified.valid.1.saturating_sub(now_ms / 1_000),
         })
     }
@@ -160,7 +164,7 @@ impl System {
         Ok(self.has_valid_ancestors(&known.token, now_ms).await?.then_some(known))
     }
 
-    /// A token is worth nothing once a token that it descends from has ended or was revoked.
+    /// A token is worth nothing once a token or a key that it descends from has ended or was revoked.
     async fn has_valid_ancestors(&self, token: &Token, now_ms: u64) -> Result<bool, Failure> {
         let keys = token.ancestors.iter().map(|accessor| TOKENS.key(accessor));
         let txn = self.rows.begin();
@@ -170,7 +174,8 @@ impl System {
                 return Ok(false);
             }
         }
-        Ok(!is_any_revoked(&self.rows, &token.issuers).await?)
+        Ok(!is_any_revoked(&self.rows, &token.issuers).await?
+            && !self.rows.has_ended(&token.lineage).await?)
     }
 
     /// Counts a call of a token that is good for some calls only. The last one deletes it.

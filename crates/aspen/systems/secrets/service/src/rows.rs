@@ -8,8 +8,9 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use aspen_api::codec::Wire;
 use aspen_api::kv::{Consistency, Lifetime, ScanKeys};
-use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision};
+use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Lineage, Prefix, Revision};
 use aspen_table::{AnyStore, AnyTable, RowKey, Scan, Table, Transactor, Txn};
 use bytes::Bytes;
 use serde::Serialize;
@@ -26,7 +27,12 @@ use crate::limits::MAX_ROW_BYTES;
 pub(crate) const READS: Consistency = Consistency::Lease;
 
 /// A `V` as the store has it.
-pub(crate) struct Ciphertext<V>(Bytes, PhantomData<fn() -> V>);
+pub(crate) struct Ciphertext<V> {
+    sealed: Bytes,
+    /// A plain copy of a credential's lineage, so that the revocation of a key finds the row.
+    pub(crate) lineage: Lineage,
+    of: PhantomData<fn() -> V>,
+}
 
 /// A table with sealed values. Read and write it through [`Rows`].
 pub(crate) type SealedTable<K, V> = Table<K, Ciphertext<V>>;
@@ -42,9 +48,44 @@ pub(crate) const fn sealed<K, V>(name: &'static str, pattern: &'static str) -> S
     Table::with_codec(
         name,
         pattern,
-        |value| Ok(value.0.clone()),
-        |bytes| Ok(Ciphertext(bytes, PhantomData)),
+        |value| Ok(value.sealed.clone()),
+        |sealed| Ok(Ciphertext { sealed, lineage: Lineage::default(), of: PhantomData }),
     )
+}
+
+/// Like [`sealed`], for credentials. Write them with [`SealedTxn::set_credential`].
+pub(crate) const fn sealed_with_lineage<K, V>(
+    name: &'static str,
+    pattern: &'static str,
+) -> SealedTable<K, V> {
+    let encode = |value: &Ciphertext<V>| {
+        value.lineage.check().map_err(|error| error.to_string())?;
+        Ok([value.lineage.to_bytes(), value.sealed.clone()].concat().into())
+    };
+    let decode = |bytes: Bytes| {
+        let lineage = Lineage::from_newer(bytes.clone()).map_err(|error| error.to_string())?;
+        let sealed = bytes.slice(lineage.to_bytes().len()..);
+        Ok(Ciphertext { sealed, lineage, of: PhantomData })
+    };
+    Table::with_codec(name, pattern, encode, decode)
+}
+
+/// A [`Lineage`] in JSON, as the hexadecimal digits of its record.
+pub(crate) mod lineage_json {
+    use aspen_api::Lineage;
+    use aspen_api::codec::Wire;
+    use data_encoding::HEXLOWER;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(lineage: &Lineage, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&HEXLOWER.encode(&lineage.to_bytes()))
+    }
+
+    pub(crate) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Lineage, D::Error> {
+        let bytes = HEXLOWER.decode(String::deserialize(from)?.as_bytes());
+        Lineage::from_bytes(bytes.map_err(D::Error::custom)?.into()).map_err(D::Error::custom)
+    }
 }
 
 impl<V: Serialize> Ciphertext<V> {
@@ -55,13 +96,14 @@ impl<V: Serialize> Ciphertext<V> {
             return Err(invalid(format!("more than {MAX_ROW_BYTES} bytes")));
         }
         let sealed = cipher.seal(key.as_bytes(), &json);
-        Ok(Self(sealed.ok_or_else(|| internal("the value cannot be sealed"))?.into(), PhantomData))
+        let sealed = sealed.ok_or_else(|| internal("the value cannot be sealed"))?.into();
+        Ok(Self { sealed, lineage: Lineage::default(), of: PhantomData })
     }
 }
 
 impl<V: DeserializeOwned> Ciphertext<V> {
     fn open(self, cipher: &Cipher, key: &Key) -> Result<V, Failure> {
-        let json = cipher.open(key.as_bytes(), &self.0);
+        let json = cipher.open(key.as_bytes(), &self.sealed);
         let json = json.ok_or_else(|| internal("a stored row is damaged"))?;
         // The error of the parser may quote the value.
         serde_json::from_slice(&json).map_err(|_| internal("a stored row cannot be read"))
@@ -125,6 +167,12 @@ impl Rows {
         key: &K,
     ) -> Result<bool, Failure> {
         Ok(table.get_with(&self.store, key, READS).await?.is_some())
+    }
+
+    /// Whether the revocation of a key has ended a credential. The node's own copy will do: the revocation also
+    /// deletes the row of the credential, which was read with [`READS`].
+    pub(crate) async fn has_ended(&self, lineage: &Lineage) -> Result<bool, Failure> {
+        Ok(aspen_auth::has_ended(lineage, &self.store, Consistency::Stale).await?)
     }
 
     /// Reads up to `most` keys.
@@ -258,19 +306,20 @@ impl SealedTxn {
         key: &K,
         value: &V,
     ) -> Result<(), Failure> {
-        self.set_for(table, key, value, None)
+        self.set_credential(table, key, (value, &Lineage::default()), None)
     }
 
-    /// Sets a row that ends after so many seconds, or never.
-    pub(crate) fn set_for<K: RowKey, V: Serialize>(
+    /// Sets a row of [`sealed_with_lineage`], which ends after so many seconds, or never.
+    pub(crate) fn set_credential<K: RowKey, V: Serialize>(
         &self,
         table: &SealedTable<K, V>,
         key: &K,
-        value: &V,
+        (value, lineage): (&V, &Lineage),
         seconds: Option<u64>,
     ) -> Result<(), Failure> {
         let ttl = |seconds: u64| Lifetime::Ttl { ttl_ms: seconds.max(1).saturating_mul(1_000) };
         let value = Ciphertext::seal(&self.cipher, &table.key(key)?, value)?;
+        let value = Ciphertext { lineage: lineage.clone(), ..value };
         self.txn.set_with_lifetime(table, key, &value, seconds.map_or(Lifetime::Forever {}, ttl));
         Ok(())
     }

@@ -8,7 +8,7 @@ use aspen_api::cluster::{Done, GetHealth, HealthCheck, HealthReason};
 use aspen_api::service::{
     BoxFuture, Caller, Family, Member, Origin, Others, Routes, Service, Tier,
 };
-use aspen_api::{ApiError, ErrorCode, SecretText, family};
+use aspen_api::{ApiError, ErrorCode, Lineage, SecretText, family};
 use aspen_part::{InvalidSetting, Part, Site, TokenCheck};
 
 use crate::key_file::KeyFile;
@@ -52,8 +52,10 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
     let (store, root_token) = (site.store.clone(), site.folder.join(ROOT_TOKEN_FILE));
     let logs = Logs::start(&site.folder, site.member.id().0);
     let logs = logs.map_err(|error| InvalidSetting::new("--data-dir", error.to_string()))?;
+    let mut unsealer = Unsealer::new(store, Arc::new(members), file, root_token);
+    unsealer.lineage = Lineage::default().bound_to(site.mesh.entity_id());
     let secrets = Arc::new(Secrets {
-        unsealer: Unsealer::new(store, Arc::new(members), file, root_token),
+        unsealer,
         system: OnceLock::new(),
         engines: engines().into(),
         check_token: site.check_token.clone(),

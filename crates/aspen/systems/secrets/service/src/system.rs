@@ -12,13 +12,13 @@ mod role;
 mod tokens;
 mod wrapping;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use aspen_api::SecretText;
+use aspen_api::{Lineage, SecretText, UnixMillis};
 use aspen_part::TokenCheck;
 use serde_json::Value;
 
-use crate::failure::{invalid, missing, unknown_path};
+use crate::failure::{internal, invalid, missing, unknown_path};
 use crate::guard::CallGuard;
 use crate::identity::{Identity, denied};
 use crate::limits::{MAX_JSON_BYTES, MAX_STRANGERS_JSON_BYTES};
@@ -65,6 +65,8 @@ pub(crate) struct Task<'c> {
     /// Without slashes at its ends.
     pub(crate) path: &'c str,
     guard: &'c Arc<CallGuard>,
+    /// The lineage of the credentials that the call creates, once the caller is known.
+    lineage: OnceLock<Lineage>,
     pub(crate) now_ms: u64,
 }
 
@@ -92,6 +94,11 @@ impl<'c> Task<'c> {
 
     pub(crate) fn trail(&self) -> &AuditTrail {
         &self.guard.trail
+    }
+
+    /// The lineage of a credential that the call creates.
+    fn lineage(&self) -> Result<Lineage, Failure> {
+        self.lineage.get().cloned().ok_or_else(|| internal("a credential has no creator"))
     }
 
     /// The call as the engine of a mount sees it.
@@ -129,7 +136,8 @@ impl System {
         });
         // Before the call, which may create something.
         call.wrap_seconds.map_or(Ok(()), wrapping::check_wrap_time)?;
-        let task = Task { operation: call.operation, path, guard, now_ms };
+        let task =
+            Task { operation: call.operation, path, guard, lineage: OnceLock::new(), now_ms };
         let outcome = self.answer(&task, token).await?;
         guard.given.check()?;
         // A wrapped answer is stored. Callers without a token store nothing but what they log in with.
@@ -161,6 +169,11 @@ impl System {
         now_ms.max(self.member.latest_wall().0)
     }
 
+    /// Notes the lineage of the credential that a caller has shown.
+    fn sponsor(&self, task: &Task<'_>, shown: &Lineage) {
+        task.lineage.get_or_init(|| shown.clone().derive(UnixMillis(self.latest_ms(task.now_ms))));
+    }
+
     async fn answer(
         &self,
         task: &Task<'_>,
@@ -171,6 +184,7 @@ impl System {
             return Ok(answer);
         }
         let (mut who, view) = self.identify(token, task).await?;
+        self.sponsor(task, &who.lineage);
         task.trail().name_token(&who.name);
         task.trail().begin().await?;
         if let Some(known) = who.known.take() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 
-use aspen_api::SecretText;
+use aspen_api::{Lineage, SecretText};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -14,12 +14,13 @@ use crate::arguments::moment;
 use crate::limits::MAX_TOKEN_SECONDS;
 use crate::networks::Networks;
 use crate::random::{Ticket, hash, is_hash_of};
-use crate::rows::{SealedTable, SealedTxn, sealed};
+use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed_with_lineage};
 use crate::{Failure, Rows};
 
 /// The tokens by their accessors. A row ends with its token.
 pub(crate) const TOKENS: SealedTable<String, Token> =
-    sealed("secret_tokens", "__secrets:system/token/{}");
+    sealed_with_lineage::<String, Token>("secret_tokens", "__secrets:system/token/{}")
+        .credentials("token for secrets", |accessor, row| (accessor, row.lineage));
 
 /// The start of the text of a token.
 pub(crate) const PREFIX: &str = "hvs.";
@@ -37,6 +38,9 @@ pub(crate) struct Token {
     pub(crate) ancestors: Vec<String>,
     /// Capability tokens of the cluster that it descends from, by their ids.
     pub(crate) issuers: Vec<String>,
+    /// The keys that it ends with, also as an orphan.
+    #[serde(with = "lineage_json")]
+    pub(crate) lineage: Lineage,
     pub(crate) policies: Vec<String>,
     pub(crate) display_name: String,
     /// The path that created it.
@@ -192,7 +196,7 @@ impl Token {
     /// Writes its row.
     pub(crate) fn save(&self, txn: &SealedTxn, accessor: &str, now_ms: u64) -> Result<(), Failure> {
         let seconds = self.expires_ms.map(|_| self.seconds_left(now_ms));
-        txn.set_for(&TOKENS, &accessor.to_owned(), self, seconds)
+        txn.set_credential(&TOKENS, &accessor.to_owned(), (self, &self.lineage), seconds)
     }
 
     /// Stores a new token, and returns its text.

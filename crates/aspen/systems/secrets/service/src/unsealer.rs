@@ -77,6 +77,8 @@ pub(crate) struct Unsealer {
     pub(crate) file: Option<KeyFile>,
     /// Where the first root token goes.
     pub(crate) root_token: PathBuf,
+    /// The lineage of the first root token. The token lies beside the node's key, so it ends with that key.
+    pub(crate) lineage: aspen_api::Lineage,
     /// The first root token. Each attempt offers the same one, since an attempt without an answer may succeed.
     first: OnceLock<Ticket>,
     pub(crate) unsealed: OnceLock<Unsealed>,
@@ -97,6 +99,7 @@ impl Unsealer {
             members,
             file,
             root_token,
+            lineage: Default::default(),
             first: OnceLock::new(),
             unsealed: OnceLock::new(),
             failed: tokio::sync::Mutex::default(),
@@ -215,14 +218,14 @@ impl Unsealer {
         let mut root = Token::new(vec![ROOT.to_owned()], 0, now_ms);
         (root.display_name, root.path) = (ROOT.to_owned(), "auth/token/root".to_owned());
         let ticket = self.first.get_or_init(|| Ticket::new(token::PREFIX));
-        root.hash = hash(&ticket.text);
+        (root.hash, root.lineage) = (hash(&ticket.text), self.lineage.clone());
         // One attempt: after a conflict, another node has created the secrets.
         let txn = rows.begin();
         txn.expect_absent(&SEAL, &Only);
         txn.write(SEAL.set(&Only, &sealed.into()));
         txn.set(&MOUNTS, &Only, &Mounts::initial())?;
         txn.set(&POLICIES, &Only, &initial_policies())?;
-        txn.set(&TOKENS, &ticket.accessor, &root)?;
+        root.save(&txn, &ticket.accessor, now_ms)?;
         // Before the rows: after a crash in between, a new token replaces this one.
         let text = zeroize::Zeroizing::new(format!("{}\n", &*ticket.text));
         write_private(&self.root_token, &text).map_err(|error| {

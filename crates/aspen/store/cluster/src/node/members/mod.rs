@@ -13,7 +13,8 @@ use aspen_api::cluster::{
     AddLearner, ClusterMember, ClusterStateResult, GetClusterState, GetNodeInfo,
 };
 use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, MemberId};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, Lineage, MemberId};
+use aspen_auth::{Rejection, has_ended};
 use aspen_kv::{Command, Reply, Store};
 use bytes::Bytes;
 use net_types::{EntityId, Instant, PeerAddr, lock};
@@ -27,7 +28,7 @@ use super::write::next_level;
 use crate::condition::{ensure, stopped, unavailable};
 use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
 use crate::member_file::new_cluster;
-use crate::rows::{EXPUNGED, LEFT};
+use crate::rows::{EXPUNGED, KeyOwner, LEFT, TOKEN_KEYS};
 use crate::types::{Member, Membership, Types};
 use membership::{
     Learner, UnfinishedChange, conflict, ensure_fits, ensure_no_other_cluster, ensure_promotable,
@@ -64,12 +65,14 @@ pub(super) struct Members {
     /// Shared by nodes that join, exclusive to the start of a cluster and to a step of the level: the level
     /// that a node was found fit for is the level that it meets.
     level_gate: tokio::sync::RwLock<()>,
+    /// Shared by nodes that join, exclusive to the revocation of a key, which must see each added node.
+    pub(super) keys_gate: tokio::sync::RwLock<()>,
 }
 
 impl Members {
     pub(super) fn new(consensus: Arc<Consensus>, replica: Replica) -> Self {
         let (voters_changed_at, level_gate) = (Mutex::new(None), tokio::sync::RwLock::new(()));
-        Self { consensus, replica, voters_changed_at, level_gate }
+        Self { consensus, replica, voters_changed_at, level_gate, keys_gate: Default::default() }
     }
 
     pub(super) async fn init(&self) -> Changed {
@@ -144,7 +147,13 @@ impl Members {
         })
     }
 
-    pub(super) async fn add_learner(&self, id: MemberId, addr: PeerAddr) -> Changed {
+    /// `lineage` belongs to the caller that asks for it, if one does.
+    pub(super) async fn add_learner(
+        &self,
+        id: MemberId,
+        addr: PeerAddr,
+        lineage: Option<Lineage>,
+    ) -> Changed {
         self.consensus.ensure_leader()?;
         let _gate = self.level_gate.read().await;
         let is_rejoin =
@@ -155,6 +164,10 @@ impl Members {
             self.ensure_can_join(id, &addr).await?;
         }
         let entity = addr.entity_id;
+        let _keys = self.keys_gate.read().await;
+        if let Some(lineage) = lineage.filter(|_| !is_rejoin) {
+            self.record_key(id, entity, lineage).await?;
+        }
         let member = BTreeMap::from([(id.0, Member(addr))]);
         let change = match is_rejoin {
             true => ChangeMembers::SetNodes(member),
@@ -166,6 +179,26 @@ impl Members {
             |members: &Membership| members.get_node(&id.0).is_some_and(|m| m.0.entity_id == entity);
         ensure(self.consensus.members(is_listed), || taken(id))?;
         Ok(self.state())
+    }
+
+    /// Records who adds a node, before its key counts. A revocation may have come while the node was asked.
+    async fn record_key(
+        &self,
+        node_id: MemberId,
+        key: EntityId,
+        lineage: Lineage,
+    ) -> Result<(), ApiError> {
+        let (store, name) = (Store(self.replica.clone()), key.to_string());
+        self.ensure_not_expunged(&key).await?;
+        ensure(!has_ended(&lineage, &store, Consistency::Linearizable).await?, || {
+            ApiError::new(ErrorCode::Unauthorized, Rejection::Revoked.to_string())
+        })?;
+        if TOKEN_KEYS.get(&store, &name).await?.is_none() {
+            let now = self.consensus.peers.agreed.latest_wall();
+            let owner = KeyOwner { node_id, added_ms: now.0, lineage: lineage.derive(now) };
+            store.write(vec![TOKEN_KEYS.set(&name, &owner)?]).await?;
+        }
+        Ok(())
     }
 
     async fn ensure_can_join(&self, id: MemberId, addr: &PeerAddr) -> Result<(), ApiError> {
@@ -405,7 +438,7 @@ impl Members {
     async fn tell_members(&self, own: &PeerAddr) {
         let id = self.consensus.own();
         if self.consensus.is_leader() {
-            if let Err(error) = self.add_learner(id, own.clone()).await {
+            if let Err(error) = self.add_learner(id, own.clone(), None).await {
                 tracing::debug!(%error, "the new address was not taken");
             }
             return;

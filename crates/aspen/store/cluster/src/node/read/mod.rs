@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_api::kv::{Consistency, ReadKey};
+use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, ErrorCode};
-use aspen_auth::{Rejection, TokenId, revocation_key};
 use aspen_kv::{Query, ReadError};
 use net_types::Backoff;
 use openraft::ReadPolicy;
@@ -20,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::consensus::Consensus;
 use super::errors::of_read;
 use super::search::VoterProbe;
-use crate::condition::{ensure, stopped, unavailable};
+use crate::condition::{stopped, unavailable};
 use crate::limits::MAX_READS_APART;
 use crate::state::StoreView;
 use barrier::Barrier;
@@ -173,25 +172,4 @@ async fn confirm(consensus: Arc<Consensus>, voter_probe: Arc<VoterProbe>) -> Res
             Err(unavailable("leadership was not confirmed in time"))
         }
     }
-}
-
-/// `UNAUTHORIZED` if one of the tokens was revoked; another error if that cannot be read. What only the leader
-/// answers is judged by all that was acknowledged before: a new leader may not have applied it yet.
-pub(super) async fn ensure_none_revoked(
-    reader: Arc<Reader>,
-    tokens: Vec<TokenId>,
-    is_for_leader: bool,
-) -> Result<(), ApiError> {
-    if is_for_leader && reader.consensus.is_new_leader() {
-        reader.wait_until(Consistency::Linearizable).await?;
-    }
-    let consistency = Consistency::Stale;
-    for token in &tokens {
-        let read = ReadKey { key: revocation_key(token), consistency, revision: None };
-        let found = reader.answer(consistency, &read).await?;
-        ensure(found.item.is_none(), || {
-            ApiError::new(ErrorCode::Unauthorized, Rejection::Revoked.to_string())
-        })?;
-    }
-    Ok(())
 }

@@ -12,7 +12,8 @@ const REPO: RepoId = RepoId(7);
 
 /// An approval with the token of a number.
 pub(crate) fn approval(head: u8, token: u8) -> Action {
-    let credential = Credential { chain: vec![token; 32].into(), expires_ms: 9 };
+    let credential =
+        Credential { chain: vec![token; 32].into(), expires_ms: 9, sponsors: Default::default() };
     Action::Approve { head: oid(head), credential }
 }
 

@@ -148,14 +148,14 @@ impl System {
         let (arguments, ticket) = (task.arguments(), Ticket::new(""));
         let ttl = shorter(arguments.seconds("ttl")?.unwrap_or(0), role.secret_id_ttl);
         let uses = shorter(arguments.number("num_uses")?.unwrap_or(0), role.secret_id_num_uses);
-        let mut secret = SecretId::new(&ticket.text, ttl, task.now_ms);
+        let mut secret = SecretId::new(&ticket.text, ttl, task.lineage()?, task.now_ms);
         (secret.uses, secret.meta) = (uses, new_token::meta(arguments)?);
         secret.networks = networks(arguments, "cidr_list", &role.secret_id_bound_cidrs)?;
         secret.token_networks = networks(arguments, "token_bound_cidrs", &role.token_bound_cidrs)?;
         let key = (name.to_owned(), ticket.accessor.clone());
         let insert = |txn: SealedTxn| {
             txn.expect_absent(&SECRET_IDS, &key);
-            ready(txn.set_for(&SECRET_IDS, &key, &secret, secret.seconds_left(task.now_ms)))
+            ready(secret.save(&txn, &key, task.now_ms))
         };
         self.rows.update(insert).await?;
         Ok(Outcome::data(json!({

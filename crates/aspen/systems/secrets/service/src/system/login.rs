@@ -30,6 +30,10 @@ impl System {
         let secret = self.rows.get(&SECRET_IDS, &key).await?;
         let secret = secret.filter(|secret| secret.is_valid(text, self.latest_ms(task.now_ms)));
         let secret = secret.ok_or_else(refused)?;
+        if self.rows.has_ended(&secret.lineage).await? {
+            return Err(refused());
+        }
+        self.sponsor(task, &secret.lineage);
         // Before the use is counted, so that a thief elsewhere cannot use the secret id up.
         let address = task.trail().address;
         if !role.secret_id_bound_cidrs.allow(address) || !secret.networks.allow(address) {
@@ -56,7 +60,7 @@ impl System {
             secret.uses = secret.uses.saturating_sub(1);
             match secret.uses {
                 0 => txn.delete(&SECRET_IDS, key),
-                _ => txn.set_for(&SECRET_IDS, key, &secret, secret.seconds_left(now_ms))?,
+                _ => secret.save(&txn, key, now_ms)?,
             }
             Ok(())
         };

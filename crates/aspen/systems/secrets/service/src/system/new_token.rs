@@ -33,7 +33,7 @@ impl System {
         }
         let policies = policies(arguments, who, is_trusted)?;
         let mut token = new_token(arguments, policies, is_trusted, task.now_ms)?;
-        token.path = task.path.to_owned();
+        (token.path, token.lineage) = (task.path.to_owned(), task.lineage()?);
         if !is_orphan && !wants_orphan {
             descend(&mut token, who)?;
         }
@@ -158,7 +158,7 @@ fn restrict(token: &mut Token, who: &Identity) -> Result<(), Failure> {
 
 /// Lets a token end with its creator.
 fn descend(token: &mut Token, who: &Identity) -> Result<(), Failure> {
-    token.issuers = who.issuers.clone();
+    (token.issuers, token.lineage) = (who.issuers.clone(), who.lineage.clone());
     match &who.known {
         Some(known) => {
             token.ancestors = known.token.ancestors.clone();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_api::Lineage;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -12,7 +13,7 @@ use crate::limits::{MAX_PERIOD_SECONDS, MAX_TOKEN_POLICIES, MAX_TOKEN_SECONDS};
 use crate::networks::Networks;
 use crate::policy;
 use crate::random::{hash, is_hash_of, uuid};
-use crate::rows::{SealedTable, sealed};
+use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed, sealed_with_lineage};
 use crate::token::{DEFAULT, ROOT, Token};
 
 pub(super) const ROLES: SealedTable<String, Role> =
@@ -22,7 +23,11 @@ pub(super) const ROLE_IDS: SealedTable<String, String> =
     sealed("approle_ids", "__secrets:system/approle/id/{}");
 /// Secret ids, by the name of their role and their accessor.
 pub(super) const SECRET_IDS: SealedTable<(String, String), SecretId> =
-    sealed("approle_secret_ids", "__secrets:system/approle/secret/{}/{}");
+    sealed_with_lineage::<(String, String), SecretId>(
+        "approle_secret_ids",
+        "__secrets:system/approle/secret/{}/{}",
+    )
+    .credentials("AppRole secret ID", |(role, id), row| (format!("{id} of {role}"), row.lineage));
 
 /// The path that creates the tokens of roles.
 pub(super) const LOGIN: &str = "auth/approle/login";
@@ -68,6 +73,9 @@ pub(super) struct SecretId {
     /// Where its tokens work, in place of the networks of the role.
     #[serde(default)]
     pub(super) token_networks: Networks,
+    /// The keys that it ends with, and its tokens too.
+    #[serde(with = "lineage_json")]
+    pub(super) lineage: Lineage,
 }
 
 impl Role {
@@ -174,13 +182,14 @@ impl Role {
         policies.dedup();
         let (period, max_ttl) = self.token_times();
         let ttl = if period > 0 { period } else { shorter(self.token_ttl, MAX_TOKEN_SECONDS) };
-        let SecretId { mut meta, token_networks, .. } = secret;
+        let SecretId { mut meta, token_networks, lineage, .. } = secret;
         meta.insert(ROLE_NAME.to_owned(), name.to_owned());
         let networks = Some(token_networks).filter(|networks| !networks.is_empty());
         Token {
             display_name: "approle".to_owned(),
             path: LOGIN.to_owned(),
             meta,
+            lineage,
             max_ttl: self.token_explicit_max_ttl,
             period,
             is_renewable: true,
@@ -198,7 +207,7 @@ pub(super) fn shorter(one: u64, other: u64) -> u64 {
 
 impl SecretId {
     /// A secret id that ends after so many seconds, or never for 0.
-    pub(super) fn new(text: &str, ttl: u64, now_ms: u64) -> Self {
+    pub(super) fn new(text: &str, ttl: u64, lineage: Lineage, now_ms: u64) -> Self {
         let expires_ms = (ttl > 0).then(|| now_ms.saturating_add(ttl.saturating_mul(1_000)));
         Self {
             hash: hash(text),
@@ -209,12 +218,19 @@ impl SecretId {
             meta: BTreeMap::new(),
             networks: Networks::default(),
             token_networks: Networks::default(),
+            lineage,
         }
     }
 
-    /// Seconds until it ends, if it does.
-    pub(super) fn seconds_left(&self, now_ms: u64) -> Option<u64> {
-        self.expires_ms.map(|end| end.saturating_sub(now_ms).div_ceil(1_000))
+    /// Writes its row, which ends with it.
+    pub(super) fn save(
+        &self,
+        txn: &SealedTxn,
+        key: &(String, String),
+        now_ms: u64,
+    ) -> Result<(), Failure> {
+        let seconds = self.expires_ms.map(|end| end.saturating_sub(now_ms).div_ceil(1_000));
+        txn.set_credential(&SECRET_IDS, key, (self, &self.lineage), seconds)
     }
 
     pub(super) fn is_valid(&self, text: &str, now_ms: u64) -> bool {

@@ -50,6 +50,7 @@ impl System {
         let token = Token {
             path: path.clone(),
             wrapped: Some(Wrapped { body, path }),
+            lineage: task.lineage()?,
             ..Token::new(vec![POLICY.to_owned()], seconds, task.now_ms)
         };
         let Issued { text, accessor, token } = token.store(&self.rows, task.now_ms).await?;
@@ -74,6 +75,7 @@ impl System {
     ) -> Result<Outcome, Failure> {
         let take = |txn: SealedTxn| async move {
             let (known, wrapped) = self.wrapped(&txn, task, token).await?;
+            self.sponsor(task, &known.token.lineage);
             task.trail().name_token(&known.accessor);
             txn.delete(&TOKENS, &known.accessor);
             Ok(Outcome::Plain(200, SecretText::new(wrapped.body)))

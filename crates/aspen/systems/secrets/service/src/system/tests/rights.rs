@@ -141,3 +141,23 @@ async fn a_token_without_the_default_policy_passes_none_on() {
     let (_, answer) = world.write(&child, "auth/token/create", json!({ "policies": "test" })).await;
     assert_eq!(answer["auth"]["policies"], json!(["test"]));
 }
+
+#[tokio::test]
+async fn credentials_whose_rows_outlast_the_revocation_of_their_key_are_refused() {
+    let (world, key) = (World::new().await, net_types::EntityId([7; 32]));
+    let lineage = Lineage::default().bound_to(key);
+    let root = crate::token::Token::new(vec!["root".to_owned()], 0, world.now_ms);
+    let root = crate::token::Token { lineage, ..root }.store(&world.system.rows, world.now_ms);
+    let world = World { root: root.await.unwrap().text.expose().to_owned(), ..world };
+    let orphan = create(&world, &world.root, json!({ "no_parent": true })).await;
+    let login = world.role(json!({}), Value::Null).await;
+    let session = token_in(&log_in(&world, &login).await.1);
+    let wrapped = world.wrapped("sys/wrapping/wrap", json!({ "a": 1 })).await;
+    world.store.set(aspen_auth::key_revocation(&key), "").await.unwrap();
+    for token in [&orphan, &session] {
+        assert_eq!(world.read(token, "auth/token/lookup-self").await.0, 403);
+    }
+    assert_eq!(log_in(&world, &login).await.0, 400);
+    let wrapped = wrapped["token"].as_str().unwrap();
+    assert_eq!(world.write(wrapped, "sys/wrapping/unwrap", Value::Null).await.0, 400);
+}

@@ -1,0 +1,112 @@
+//! `token revoke-key`: shows what ends with a key, asks, and revokes it.
+
+use aspen_api::MemberId;
+use aspen_api::cluster::{EndedCredentials, GetTime, RevokeTokenKey};
+use aspen_client::Client;
+use clap::Args;
+use net_commands::input::confirm;
+use net_console::Table;
+use net_types::EntityId;
+use serde_json::{Value, json};
+
+use super::date;
+use crate::commands::job::show::table;
+use crate::outcome::{Failure, Outcome};
+
+/// An administrator's token can do more than create credentials.
+const AFTER_A_THEFT: &str = "\
+if the key was stolen: the thief could read all secrets and S3 keys, issue certificates, and change data, hooks, \
+schedules, plugins, policies and roles. A revocation does not undo that: see docs/cluster.md";
+
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(crate) struct Arguments {
+    /// The key, as `token keys` prints it.
+    key: EntityId,
+    /// Keep the credentials and members that the key's tokens have created before this time, such as
+    /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
+    #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
+    keep_before: Option<SafeTime>,
+    /// Keep members that the key's tokens have added. Name only the nodes that you know.
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
+    keep_member: Vec<u64>,
+    /// Only show what would end.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum SafeTime {
+    /// By the cluster's clock.
+    Now,
+    /// Unix milliseconds.
+    At(u64),
+}
+
+fn parse_safe_time(text: &str) -> Result<SafeTime, &'static str> {
+    if text == "now" {
+        return Ok(SafeTime::Now);
+    }
+    let time = humantime::parse_rfc3339(text)
+        .ok()
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    let ms = time.and_then(|time| time.as_millis().try_into().ok());
+    ms.map(SafeTime::At).ok_or("expected a time in UTC, such as 2026-03-01T08:00:00Z, or now")
+}
+
+pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome, Failure> {
+    let Arguments { key, keep_before, keep_member, dry_run, yes } = arguments;
+    let keep_before_ms = match keep_before {
+        None => 0,
+        Some(SafeTime::At(ms)) => ms,
+        Some(SafeTime::Now) => client.send(GetTime {}).await?.wall_ms,
+    };
+    let keep_members = keep_member.into_iter().map(MemberId).collect();
+    let request = RevokeTokenKey { key, keep_before_ms, keep_members, is_dry_run: dry_run };
+    if !yes && !dry_run {
+        let ended =
+            client.send(RevokeTokenKey { is_dry_run: true, ..request.clone() }).await?.ended;
+        confirm(&match ended.is_empty() {
+            true => "End all tokens that this key has signed?".to_owned(),
+            false => format!(
+                "{}\nTo keep what was created while the key was safe, pass --keep-before TIME.\nEnd these \
+                 credentials, and all tokens that this key has signed?",
+                rows(&ended).lines(usize::MAX).join("\n")
+            ),
+        })?;
+    }
+    let ended = client.send(request).await?.ended;
+    let json = json!({
+        "status": "success",
+        "key": key.to_string(),
+        "is_dry_run": dry_run,
+        "ended": ended.iter().map(described).collect::<Vec<_>>(),
+    });
+    let outcome = table(json, &rows(&ended), "");
+    Ok(outcome.with_note(match dry_run {
+        true => "nothing was changed. All tokens that the key has signed would end too",
+        false => AFTER_A_THEFT,
+    }))
+}
+
+fn described(kind: &EndedCredentials) -> Value {
+    let named = kind.named.iter().map(|one| json!({ "name": one.name, "since_ms": one.since_ms }));
+    json!({ "kind": kind.kind, "count": kind.count, "named": named.collect::<Vec<_>>() })
+}
+
+fn rows(ended: &[EndedCredentials]) -> Table {
+    let mut rows = Table::new(&["ENDS", "SINCE", "NAME"]);
+    for EndedCredentials { kind, count, named } in ended {
+        for one in named {
+            let since = one.since_ms.map_or("cannot be kept".to_owned(), |ms| date(ms / 1_000));
+            rows.row([kind.clone(), since, one.name.clone()]);
+        }
+        if let more @ 1.. = count.saturating_sub(named.len() as u64) {
+            rows.row([kind.clone(), String::new(), format!("and {more} more")]);
+        }
+    }
+    rows
+}

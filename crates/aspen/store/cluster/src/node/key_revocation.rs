@@ -1,0 +1,204 @@
+//! Revokes the key of a former member, with the keys and credentials that descend from it.
+//!
+//! Invariants: the rows that revoke keys decide, since each use of a credential reads them; deleting the
+//! credentials only cleans up; the key of a member is never revoked; a repetition finishes the work.
+
+use std::collections::BTreeMap;
+
+use aspen_api::cluster::{EndedCredential, EndedCredentials, KeyRevocation, RevokeTokenKey};
+use aspen_api::codec::Wire;
+use aspen_api::kv::{ScanKeys, WriteOperation};
+use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_CREDENTIAL_NAME_BYTES, MAX_NAMED_CREDENTIALS};
+use aspen_api::service::Caller;
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, MemberId, Sponsor, invalid};
+use aspen_auth::{kept_before, key_revocation};
+use aspen_kv::Store;
+use aspen_table::AnyTable;
+use bytes::Bytes;
+use net_types::EntityId;
+
+use super::ClusterNode;
+use crate::condition::ensure;
+use crate::rows::{EXPUNGED, KeyOwner, TOKEN_KEYS};
+
+/// How far the clock of another member may be ahead, if the caller has read the time there.
+const CLOCK_SKEW_MS: u64 = 60_000;
+
+/// The keys that a request revokes, each with the time before which its credentials are kept.
+struct Revoked(BTreeMap<EntityId, u64>);
+
+impl Revoked {
+    /// The sponsor that ends a credential, if one does.
+    fn ends<'l>(&self, lineage: &'l Lineage) -> Option<&'l Sponsor> {
+        let ends = |one: &&Sponsor| self.0.get(&one.key).is_some_and(|time| one.ends(*time));
+        lineage.sponsors.iter().filter(ends).max_by_key(|one| one.since_ms)
+    }
+
+    /// Adds the keys of the nodes that these keys have added, and so on. Returns them.
+    fn spread(&mut self, mut others: BTreeMap<EntityId, KeyOwner>) -> EndedCredentials {
+        let mut ended = none_of("key of a node");
+        loop {
+            let before = others.len();
+            others.retain(|key, owner| {
+                let Some(sponsor) = self.ends(&owner.lineage) else { return true };
+                add(&mut ended, format!("{key} of node {}", owner.node_id), sponsor);
+                self.0.insert(*key, 0);
+                false
+            });
+            if others.len() == before {
+                return ended;
+            }
+        }
+    }
+}
+
+fn none_of(kind: &str) -> EndedCredentials {
+    EndedCredentials { kind: kind.to_owned(), count: 0, named: Vec::new() }
+}
+
+fn add(ended: &mut EndedCredentials, mut name: String, sponsor: &Sponsor) {
+    ended.count += 1;
+    if ended.named.len() < MAX_NAMED_CREDENTIALS {
+        name.truncate(name.floor_char_boundary(MAX_CREDENTIAL_NAME_BYTES));
+        let since_ms = Some(sponsor.since_ms).filter(|time| *time != Sponsor::BOUND);
+        ended.named.push(EndedCredential { name, since_ms });
+    }
+}
+
+fn conflict(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::Conflict, text)
+}
+
+impl ClusterNode {
+    /// Tells the node the tables of all systems, before its first request. Later calls do nothing.
+    pub fn find_credentials_in(&self, tables: &[&'static dyn AnyTable]) {
+        let tables = tables.iter().copied().filter(|table| table.credential_kind().is_some());
+        self.0.credentials.get_or_init(|| tables.collect());
+    }
+
+    pub(crate) async fn revoke_token_key(
+        &self,
+        caller: &Caller,
+        request: RevokeTokenKey,
+    ) -> Result<KeyRevocation, ApiError> {
+        self.ensure_members_sign()?;
+        // The gate holds only on this node, so nothing below is passed on to another leader.
+        let gate = self.0.members.keys_gate.write().await;
+        let (revoked, keys) = self.plan(&request).await?;
+        ensure(revoked.ends(&self.lineage_of(caller).await?).is_none(), || {
+            conflict(
+                "this would end your own token. First create another one on a member, and use it here: \
+                 aspen-cli token create --key-file DATA_DIR/node_key --capability admin",
+            )
+        })?;
+        if !request.is_dry_run {
+            self.write_revocations(&revoked).await?;
+            let (key, keep_before_ms) = (request.key, request.keep_before_ms);
+            tracing::info!(entity_id = %key, keep_before_ms, "the tokens of a key are revoked");
+        }
+        drop(gate);
+        let mut ended = vec![keys];
+        for table in self.0.credentials.get().into_iter().flatten() {
+            ended.push(self.end_rows(*table, &revoked, request.is_dry_run).await?);
+        }
+        ended.retain(|kind| kind.count > 0);
+        Ok(KeyRevocation { ended })
+    }
+
+    /// Checks a request. Returns all keys that it revokes, and the added ones among them for people.
+    async fn plan(
+        &self,
+        request: &RevokeTokenKey,
+    ) -> Result<(Revoked, EndedCredentials), ApiError> {
+        let RevokeTokenKey { key, keep_before_ms, keep_members, .. } = request;
+        let store = Store(self.0.replica.clone());
+        let rows = TOKEN_KEYS.scan().all(&store).await?.complete()?.into_iter();
+        let mut others: BTreeMap<EntityId, _> =
+            rows.filter_map(|row| Some((row.key.parse().ok()?, row.value))).collect();
+        let members = self.cluster_state().nodes.into_iter();
+        let members: BTreeMap<_, _> =
+            members.map(|one| (one.node_id, one.addr.entity_id)).collect();
+        if let Some((id, _)) = members.iter().find(|(_, own)| *own == key) {
+            return Err(conflict(format!(
+                "this is the key of node {id}, and a member may do everything. First run \"aspen-cli \
+                 cluster expunge {id}\""
+            )));
+        }
+        ensure(others.remove(key).is_some(), || {
+            let text = "the cluster has no such key; list the keys with \"aspen-cli token keys\"";
+            ApiError::new(ErrorCode::NotFound, text)
+        })?;
+        ensure(*keep_before_ms <= self.wall().0 + CLOCK_SKEW_MS, || {
+            invalid(
+                "--keep-before is in the future of the cluster's clock; give a time before the theft",
+            )
+        })?;
+        let earlier = store.get(key_revocation(key)).await?.item;
+        ensure(earlier.is_none_or(|row| *keep_before_ms <= kept_before(&row)), || {
+            conflict("the key is revoked already, and a later --keep-before brings nothing back")
+        })?;
+        for id in keep_members {
+            let unknown = || invalid(format!("--keep-member: node {id} is no member"));
+            others.remove(members.get(id).ok_or_else(unknown)?);
+        }
+        let mut revoked = Revoked(BTreeMap::from([(*key, *keep_before_ms)]));
+        let keys = revoked.spread(others);
+        let added = members.iter().filter(|(_, own)| revoked.0.contains_key(own));
+        ensure_no_members(added.map(|(id, _)| *id)).map(|()| (revoked, keys))
+    }
+
+    async fn write_revocations(&self, revoked: &Revoked) -> Result<(), ApiError> {
+        let mut writes = Vec::new();
+        for (key, keep_before_ms) in &revoked.0 {
+            writes.push(WriteOperation::set(key_revocation(key), keep_before_ms.to_bytes()));
+            // As a member, its owner could do everything without a token.
+            writes.push(EXPUNGED.set(&key.to_string(), &Bytes::new())?);
+        }
+        for batch in writes.chunks(MAX_BATCH_OPERATIONS) {
+            Store(self.0.replica.clone()).write(batch.to_vec()).await?;
+        }
+        Ok(())
+    }
+
+    /// Lists the credentials of a table that end, and deletes them.
+    async fn end_rows(
+        &self,
+        table: &dyn AnyTable,
+        revoked: &Revoked,
+        is_dry_run: bool,
+    ) -> Result<EndedCredentials, ApiError> {
+        let mut ended = none_of(table.credential_kind().unwrap_or_default());
+        let (store, mut scan) = (self.store(), ScanKeys::newest(table.range(&[])?));
+        scan.limit = Some(MAX_BATCH_OPERATIONS as u32);
+        loop {
+            let (page, mut deletes) = (store.scan(scan.clone()).await?, Vec::new());
+            for row in page.entries {
+                if let Some((name, lineage)) = table.credential(&row.key, row.item.value)
+                    && let Some(sponsor) = revoked.ends(&lineage)
+                {
+                    add(&mut ended, name, sponsor);
+                    deletes.push(WriteOperation::Delete { key: row.key });
+                }
+            }
+            if !is_dry_run && !deletes.is_empty() {
+                store.write(deletes).await?;
+            }
+            scan.continuation_token = page.continuation_token;
+            if scan.continuation_token.is_none() {
+                return Ok(ended);
+            }
+        }
+    }
+}
+
+/// `CONFLICT` if the key has added members. Only the operator knows whether they belong to a thief.
+fn ensure_no_members(added: impl Iterator<Item = MemberId>) -> Result<(), ApiError> {
+    let ids: Vec<_> = added.map(|id| id.to_string()).collect();
+    ensure(ids.is_empty(), || {
+        conflict(format!(
+            "the key has added members, and a member may do everything. Remove a member that you do not know \
+             with \"aspen-cli cluster expunge ID\", and name the others with --keep-member. The members: {}",
+            ids.join(",")
+        ))
+    })
+}

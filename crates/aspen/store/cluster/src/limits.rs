@@ -13,7 +13,8 @@ use net_wire::limits::MAX_ENTRY_BYTES;
 pub const KEEPALIVE_GATHERING: Duration = Duration::from_millis(50);
 /// Time without a further page after which a scan no longer keeps its revision from compaction.
 pub const SCAN_HOLD: Duration = Duration::from_secs(60);
-/// Reads of a node that scan or wait for the disk at the same time; each holds a page of 6 MiB at most.
+/// Reads that scan or wait for the disk at the same time; each holds a page of 6 MiB at most. Requests from the
+/// mesh have so many, and the pool has as many again.
 pub const MAX_READS_APART: usize = 8;
 /// Scans whose revisions are kept at the same time; the oldest gives way.
 pub const MAX_HELD_SCANS: usize = 1_024;

@@ -20,6 +20,7 @@ use openraft::{AsyncRuntime, Instant};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 use rand::rngs::{SmallRng, SysRng};
 use rand::{SeedableRng, TryRng};
+use tokio::runtime::Handle;
 
 use watch::OrderedWatch;
 
@@ -33,6 +34,11 @@ thread_local! {
 /// Makes all randomness of consensus on this thread follow from `seed`.
 pub fn seed_this_thread(seed: u64) {
     SEEDED.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));
+}
+
+/// Whether the calling task runs on `runtime`.
+pub(crate) fn runs_on(runtime: &Handle) -> bool {
+    Handle::current().id() == runtime.id()
 }
 
 /// Where work that blocks on the medium runs.

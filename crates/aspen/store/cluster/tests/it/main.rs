@@ -7,6 +7,7 @@ mod client;
 mod cluster;
 mod members;
 mod mesh;
+mod pool;
 mod restart;
 mod revocations;
 mod sim;

@@ -12,14 +12,14 @@ use net_node::{EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 use crate::client::{get, keys, put};
 use crate::mesh::until;
 
-struct Running {
-    node: ClusterNode,
-    mesh: MeshNode,
+pub(crate) struct Running {
+    pub(crate) node: ClusterNode,
+    pub(crate) mesh: MeshNode,
     _services: ClusterServices,
     _dir: tempfile::TempDir,
 }
 
-async fn start(n: u64) -> Running {
+pub(crate) async fn start(n: u64) -> Running {
     let identity = EntityKeypair::from_seed([n as u8; 32]);
     let bind = "127.0.0.1:0".parse().unwrap();
     let secret = MeshSecret::from_cookie("a cookie of tests");

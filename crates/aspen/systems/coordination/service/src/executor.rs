@@ -17,6 +17,7 @@ use aspen_api::LogTime;
 use aspen_api::service::Member;
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, RequestId};
 use net_types::lock;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::leader_mark::LeaderMark;
@@ -50,6 +51,8 @@ pub(crate) struct Executor<S, M: Machine> {
     pub(crate) mark: Arc<LeaderMark>,
     pub(crate) answers: Mutex<ReplyCache<M::Reply>>,
     objects: Mutex<HashMap<Key, mpsc::Sender<Asked<M>>>>,
+    /// Runs the tasks of objects. All callers share a task, so it must not stay on the runtime of the first.
+    runtime: Handle,
 }
 
 fn busy(text: String) -> ApiError {
@@ -59,7 +62,7 @@ fn busy(text: String) -> ApiError {
 impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
     pub(crate) fn new(store: S, member: Arc<dyn Member>, mark: Arc<LeaderMark>) -> Arc<Self> {
         let (answers, objects) = Default::default();
-        Arc::new(Self { store, member, mark, answers, objects })
+        Arc::new(Self { store, member, mark, answers, objects, runtime: Handle::current() })
     }
 
     /// Carries out an operation, and waits at most `wait_ms` if it cannot be carried out at once.
@@ -102,7 +105,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         // A new channel has room.
         let _ = sender.try_send(asked);
         objects.insert(key.clone(), sender);
-        tokio::spawn(serve(self.clone(), key, arriving));
+        self.runtime.spawn(serve(self.clone(), key, arriving));
         Ok(())
     }
 

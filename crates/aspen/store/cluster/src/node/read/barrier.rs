@@ -2,7 +2,14 @@
 //!
 //! A linearizable read must see everything that was committed when it came, so it needs a
 //! confirmation that began after it came. All reads that come while one confirmation is under way
-//! share the next. Invariant: at most one round runs, and one more waits for its end.
+//! share the next.
+//!
+//! A round costs each voter more than several reads do. On the runtime of consensus, the reads that are ready
+//! run before the round's task, and so join it. A read on the pool would start the round at once, on another
+//! thread. So the first such read lets the other tasks of the pool run before it calls for the round.
+//!
+//! Invariants: at most one round runs, and one more waits for its end; a read on the runtime of consensus never
+//! waits for a task of the pool.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex};
@@ -13,17 +20,47 @@ use openraft::async_runtime::watch::{Watch, WatchReceiver, WatchSender};
 use tokio::runtime::Handle;
 
 use crate::condition::stopped;
+use crate::runtime::runs_on;
 use crate::runtime::watch::{OrderedWatch, Sender};
 
+/// How often a read yields at most, while other reads still join its round.
+const GATHERING_TURNS: usize = 4;
+
 type Outcome = Option<Result<(), ApiError>>;
+
+/// A round that has not begun.
+struct Round {
+    outcome: Sender<Outcome>,
+    reads: usize,
+    /// Whether it begins as soon as no other round runs.
+    is_due: bool,
+}
 
 #[derive(Default)]
 struct State {
     /// The round that has not begun, if a read waits for it.
-    next: Option<Sender<Outcome>>,
+    next: Option<Round>,
     is_running: bool,
     /// Rounds begun.
     rounds: u64,
+}
+
+impl State {
+    /// The round that follows `number` others, unless it has begun.
+    fn waiting(&mut self, number: u64) -> Option<&mut Round> {
+        self.next.as_mut().filter(|_| self.rounds == number)
+    }
+}
+
+/// Calls a function when it is dropped.
+struct OnDrop<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        if let Some(call) = self.0.take() {
+            call();
+        }
+    }
 }
 
 /// Gathers reads into rounds.
@@ -38,16 +75,50 @@ impl Barrier {
         F: Fn() -> R + Send + Sync + 'static,
         R: Future<Output = Result<(), ApiError>> + Send + 'static,
     {
-        let (mut round, should_start) = {
+        let (mut outcome, number, is_first) = {
             let mut state = lock(&self.0);
-            let next = state.next.get_or_insert_with(|| OrderedWatch::channel(None).0);
-            let round = next.subscribe();
-            (round, !std::mem::replace(&mut state.is_running, true))
+            let number = state.rounds;
+            let round = state.next.get_or_insert_with(|| Round {
+                outcome: OrderedWatch::channel(None).0,
+                reads: 0,
+                is_due: false,
+            });
+            round.reads += 1;
+            (round.outcome.subscribe(), number, round.reads == 1)
         };
-        if should_start {
-            runtime.spawn(self.clone().run(confirm));
+        let start = || {
+            if self.make_due(number) {
+                runtime.spawn(self.clone().run(confirm));
+            }
+        };
+        if runs_on(runtime) {
+            start();
+        } else if is_first {
+            // Other reads rely on this one, also if it is given up.
+            let _start = OnDrop(Some(start));
+            self.gather(number).await;
         }
-        round.wait_until(Option::is_some).await.map_err(|_| stopped())?.unwrap_or(Ok(()))
+        outcome.wait_until(Option::is_some).await.map_err(|_| stopped())?.unwrap_or(Ok(()))
+    }
+
+    /// Yields while further reads join the round that follows `number` others.
+    async fn gather(&self, number: u64) {
+        let mut known = 1;
+        for _ in 0..GATHERING_TURNS {
+            tokio::task::yield_now().await;
+            match lock(&self.0).waiting(number) {
+                Some(round) if round.reads > known => known = round.reads,
+                _ => return,
+            }
+        }
+    }
+
+    /// Lets the round begin that follows `number` others. Returns whether the caller must start the task.
+    fn make_due(&self, number: u64) -> bool {
+        let mut state = lock(&self.0);
+        let Some(round) = state.waiting(number) else { return false };
+        round.is_due = true;
+        !std::mem::replace(&mut state.is_running, true)
     }
 
     /// Rounds begun so far.
@@ -63,7 +134,7 @@ impl Barrier {
         loop {
             let round = {
                 let mut state = lock(&self.0);
-                let round = state.next.take();
+                let round = state.next.take_if(|round| round.is_due);
                 state.is_running = round.is_some();
                 state.rounds += u64::from(state.is_running);
                 round
@@ -71,7 +142,7 @@ impl Barrier {
             let Some(round) = round else { return };
             let outcome = confirm().await;
             // All reads that waited for it may have been given up.
-            let _ = round.send(Some(outcome));
+            let _ = round.outcome.send(Some(outcome));
         }
     }
 }
@@ -81,6 +152,8 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use aspen_api::ErrorCode;
+    use futures_util::FutureExt;
+    use tokio::runtime::Builder;
 
     use super::*;
 
@@ -119,6 +192,38 @@ mod tests {
             read.await.unwrap().unwrap();
         }
         assert_eq!((rounds.load(Ordering::SeqCst), barrier.rounds()), (2, 2));
+    }
+
+    #[test]
+    fn reads_of_the_pool_gather_and_hold_up_no_other_read() {
+        let [consensus, pool] = [(); 2].map(|()| Builder::new_current_thread().build().unwrap());
+        let (barrier, _pool) = (Barrier::default(), pool.enter());
+        let read = || Box::pin(barrier.wait(consensus.handle(), || async { Ok(()) }));
+        let rounds = || {
+            consensus.block_on(tokio::task::yield_now());
+            barrier.rounds()
+        };
+        let two_reads = || {
+            let mut reads = [read(), read()];
+            assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
+            reads
+        };
+
+        let [mut first, second] = two_reads();
+        assert!((&mut first).now_or_never().is_none());
+        assert_eq!(rounds(), 0, "reads still join");
+        assert!((&mut first).now_or_never().is_none());
+        assert_eq!(rounds(), 1);
+        assert_eq!([first, second].map(FutureExt::now_or_never), [Some(Ok(())), Some(Ok(()))]);
+
+        let [first, second] = two_reads();
+        drop(first);
+        assert_eq!((rounds(), second.now_or_never()), (2, Some(Ok(()))));
+
+        let unscheduled = two_reads();
+        consensus.block_on(read()).unwrap();
+        drop(unscheduled);
+        assert_eq!(rounds(), 3);
     }
 
     #[tokio::test]

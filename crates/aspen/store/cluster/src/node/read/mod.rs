@@ -21,6 +21,7 @@ use super::errors::of_read;
 use super::search::VoterProbe;
 use crate::condition::{stopped, unavailable};
 use crate::limits::MAX_READS_APART;
+use crate::runtime::runs_on;
 use crate::state::StoreView;
 use barrier::Barrier;
 use held_scans::HeldScans;
@@ -40,8 +41,10 @@ pub(super) struct Reader {
     /// Reads so far.
     pub(super) reads: AtomicU64,
     pub(super) held_scans: HeldScans,
-    /// Turns for reads that take long or read the disk.
-    apart: Semaphore,
+    /// Turns for reads that take long or read the disk, on the runtime of consensus.
+    turns: Semaphore,
+    /// The same for other runtimes. A task keeps its turn until it runs again, which a busy pool delays.
+    pool_turns: Semaphore,
 }
 
 impl Reader {
@@ -52,7 +55,8 @@ impl Reader {
             barrier: Barrier::default(),
             reads: AtomicU64::new(0),
             held_scans: HeldScans::default(),
-            apart: Semaphore::new(MAX_READS_APART),
+            turns: Semaphore::new(MAX_READS_APART),
+            pool_turns: Semaphore::new(MAX_READS_APART),
         }
     }
 
@@ -117,7 +121,9 @@ impl Reader {
         let answer = match quick {
             Some(answer) => answer,
             None => {
-                let _turn = self.apart.acquire().await.map_err(|_| stopped())?;
+                let turns =
+                    if runs_on(&self.consensus.runtime) { &self.turns } else { &self.pool_turns };
+                let _turn = turns.acquire().await.map_err(|_| stopped())?;
                 let query = query.clone();
                 let answer = move || query.answer(&view.view().at_clock(clock_ms));
                 let blocking = self.consensus.config.blocking;

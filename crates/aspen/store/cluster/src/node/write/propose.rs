@@ -12,7 +12,6 @@ use aspen_kv::{Command, Proposal, Reply};
 use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use super::group_commit::GroupCommit;
@@ -22,6 +21,7 @@ use super::pace::{CALM, Pace};
 use crate::condition::{Condition, stopped, unavailable};
 use crate::node::consensus::Consensus;
 use crate::node::errors::{of_write, unknown};
+use crate::runtime::runs_on;
 use crate::types::Proposed;
 
 /// Waits for a quorum to answer a leader: the first, doubled each time, and the one not reached.
@@ -101,7 +101,7 @@ impl Proposer {
     ) -> Result<Reply, ApiError> {
         command.admit()?;
         let runtime = &self.consensus.runtime;
-        if Handle::current().id() == runtime.id() {
+        if runs_on(runtime) {
             return self.commit_here(command, request_id, reach).await;
         }
         // A proposal holds a slot of the group commit. On a busy runtime it would keep all others waiting.
@@ -120,7 +120,9 @@ impl Proposer {
         reach: Option<KeySet>,
     ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
-        self.condition.rooms.get().ensure_for(&command)?;
+        // The disk of a follower decides nothing: the leader may have room.
+        let room = self.condition.rooms.get().ensure_for(&command);
+        room.or_else(|full| self.consensus.ensure_leader().and(Err(full)))?;
         if let Some(reply) = self.known_answer(request_id).await {
             return of_applied(Some(reply));
         }

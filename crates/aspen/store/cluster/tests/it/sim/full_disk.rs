@@ -195,6 +195,8 @@ fn a_leader_without_room_lets_another_lead_and_writes_go_on() {
                 let behind = world.node(full).unwrap();
                 assert!(behind.can(HealthCheck::Alive));
                 until(|| (!behind.can(HealthCheck::Readable)).then_some(())).await;
+                // Its doors and services write through the leader.
+                behind.store().set(key("passed on"), "v").await.unwrap();
                 world.clear_disk(full);
                 all_are(world, HealthStatus::Healthy).await;
                 world.converge().await.unwrap();

@@ -4,7 +4,7 @@ mod checker;
 mod checker_tests;
 mod clients;
 mod clock;
-mod coordination;
+pub(crate) mod coordination;
 mod damaged;
 mod different;
 mod disk;

@@ -20,7 +20,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Counters wait for nothing, so that these tests need no runtime.
+/// Counters wait for nothing, so that these tests await nothing.
 struct Node(node::Node);
 
 impl Node {
@@ -53,8 +53,8 @@ fn compare(expected: u64, new_value: u64) -> CounterCompareAndSet {
     CounterCompareAndSet { name: name(), expected, new_value }
 }
 
-#[test]
-fn a_counter_starts_at_zero_and_stops_at_its_ends() {
+#[tokio::test]
+async fn a_counter_starts_at_zero_and_stops_at_its_ends() {
     let node = Node::start();
     assert_eq!(node.value(), 0);
     assert_eq!(node.ask(add(5)).unwrap().value, 5);
@@ -66,8 +66,8 @@ fn a_counter_starts_at_zero_and_stops_at_its_ends() {
     assert_eq!(node.value(), u64::MAX);
 }
 
-#[test]
-fn absent_and_zero_are_the_same() {
+#[tokio::test]
+async fn absent_and_zero_are_the_same() {
     let node = Node::start();
     let swapped = node.ask(compare(0, 7)).unwrap();
     assert_eq!(swapped, CounterCompared { is_success: true, value: 7 });
@@ -78,8 +78,8 @@ fn absent_and_zero_are_the_same() {
     assert!(node.ask(compare(0, 1)).unwrap().is_success);
 }
 
-#[test]
-fn a_repeated_addition_counts_once_and_tells_the_first_sum() {
+#[tokio::test]
+async fn a_repeated_addition_counts_once_and_tells_the_first_sum() {
     let node = Node::start();
     assert_eq!(node.ask_once(add(1), 1).unwrap().value, 1);
     assert_eq!(node.ask_once(add(1), 2).unwrap().value, 2);
@@ -91,8 +91,8 @@ fn a_repeated_addition_counts_once_and_tells_the_first_sum() {
     assert_eq!(node.value(), 10);
 }
 
-#[test]
-fn signed_counters_go_below_zero_and_have_names_of_their_own() {
+#[tokio::test]
+async fn signed_counters_go_below_zero_and_have_names_of_their_own() {
     let node = Node::start();
     let add = |amount: i64| {
         let (amount, is_subtraction) = (amount.unsigned_abs(), amount < 0);
@@ -106,8 +106,8 @@ fn signed_counters_go_below_zero_and_have_names_of_their_own() {
     assert_eq!(node.value(), 0);
 }
 
-#[test]
-fn state_that_is_no_number_is_refused_and_left_alone() {
+#[tokio::test]
+async fn state_that_is_no_number_is_refused_and_left_alone() {
     let node = Node::start();
     let key: Key = "__coord:counter:visits".parse().unwrap();
     now(node.0.store.set(key, "text")).unwrap();
@@ -122,8 +122,8 @@ fn state_that_is_no_number_is_refused_and_left_alone() {
     assert_eq!(node.value(), 1);
 }
 
-#[test]
-fn a_name_may_be_as_long_as_a_key() {
+#[tokio::test]
+async fn a_name_may_be_as_long_as_a_key() {
     let node = Node::start();
     let name = Key::new("n".repeat(1_024)).unwrap();
     assert_eq!(node.ask(CounterGet { name }).unwrap().value, 0);

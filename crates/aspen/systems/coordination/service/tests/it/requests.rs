@@ -210,8 +210,8 @@ impl RequestVisitor for Declared {
     }
 }
 
-#[test]
-fn requests_are_pinned() {
+#[tokio::test]
+async fn requests_are_pinned() {
     let n = Key::new("n").unwrap();
     let coordination = [counters(&n), locks(&n), semaphores(&n), limiters(&n), elections(&n)];
     let found = [coordination.concat(), queues(&n), services(&n)].concat();

@@ -128,7 +128,14 @@ pub(super) async fn run(
 ) -> Result<Outcome, Failure> {
     match command {
         MeshCommand::Log(shared) => {
-            let logs = ClusterLogs::open(client, wants::of_log(&shared.command)?).await?;
+            let opened = ClusterLogs::open(client, wants::of_log(&shared.command)?).await;
+            let logs = match (opened, &shared.command) {
+                // The member then lists only the logs that the client has asked for.
+                (Err(error), LogCommand::Ls { prefix }) if error.code == ErrorCode::Forbidden => {
+                    ClusterLogs::open(client, wants::own_logs(token, prefix).ok_or(error)?).await?
+                }
+                (opened, _) => opened?,
+            };
             let (mesh, printer) = shared.reach(client, logs.gate()).await?;
             match (run_log(&mesh, &shared.command, &printer).await, &shared.command) {
                 (Err(failure), LogCommand::Append(append))

@@ -59,16 +59,19 @@ fn keys_logs_and_daemons_need_rights_of_their_own() {
     assert_eq!(run_with(at, &["daemon:counter"], &["daemon", "status", "counter"]), 0);
     assert_eq!(run_with(at, &["daemon:other"], &["daemon", "stop", "counter"]), 5);
     assert_eq!(run_with(at, &["log-full:"], &["daemon", "ls"]), 5);
-    for (capability, is_listed) in [("daemon:count", true), ("daemon:other", false)] {
+    for (capability, kind, name, is_listed) in [
+        ("daemon:count", "daemon", "counter", true),
+        ("daemon:other", "daemon", "counter", false),
+        ("log-read:clicks/", "log", "clicks/a", true),
+        ("log-full:other/", "log", "clicks/a", false),
+    ] {
         let create =
             ["token", "create", "--key-file", &key_file(&node), "--capability", capability];
-        let listed = cli.json(&["--token", &issued(&folder, &cli, &create), "daemon", "ls"]);
-        assert_eq!(
-            (listed.code, listed.text().contains("counter")),
-            (0, is_listed),
-            "{capability}"
-        );
+        let listed = cli.json(&["--token", &issued(&folder, &cli, &create), kind, "ls"]);
+        assert_eq!((listed.code, listed.text().contains(name)), (0, is_listed), "{capability}");
     }
+    assert_eq!(run_with(at, &["log-write:clicks/"], &["log", "ls"]), 5);
+    assert_eq!(run_with(at, &["log-read:clicks/"], &["log", "ls", "other"]), 5);
     assert_eq!(run_with(at, &["log-full:"], &["log", "rm", "daemon/counter", "--yes"]), 5);
     // A new program could write what the daemon reads where its caller sees it.
     let update = &["daemon", "update", "counter", "native:counter"][..];

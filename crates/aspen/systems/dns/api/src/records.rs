@@ -157,7 +157,7 @@ pub(crate) async fn scan(
     let mut scan = scan.continuing(after.as_ref()).limit(limit + 1);
     let (mut records, mut bytes) = (Vec::<DnsRecord>::new(), 0);
     while let Some(page) = scan.next_page(&*store).await? {
-        for Row { key: (domain, _), value, .. } in page.complete()? {
+        for Row { key: (domain, _), value, .. } in page.rows {
             if records.len() == limit || bytes > MAX_DNS_RESULT_BYTES {
                 let last = records
                     .last()

@@ -73,8 +73,7 @@ pub(crate) async fn list(
 ) -> Result<DnsZonesListed, ApiError> {
     let page =
         ZONES.scan().continuing(after.as_ref()).limit(check_limit(limit)?).page(&*store).await?;
-    let next_after = page.next.clone();
-    Ok(DnsZonesListed { zones: shown(&store, page.complete()?).await?, next_after })
+    Ok(DnsZonesListed { zones: shown(&store, page.rows).await?, next_after: page.next })
 }
 
 /// Deletes all records of a zone, in several steps. Returns how many there were.

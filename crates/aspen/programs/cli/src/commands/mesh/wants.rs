@@ -1,6 +1,6 @@
 //! What a command needs a right for. A token may allow some names only.
 
-use aspen_api::{Prefix, Scope};
+use aspen_api::{NamedRight, Prefix, Role, Scope};
 use aspen_auth::{Capability, Token};
 use aspen_logs::Intent;
 use net_commands::daemons::{DaemonCommand, RunDaemon};
@@ -65,16 +65,35 @@ pub(super) fn of_program(inputs: &[String], output: Option<&str>) -> Result<Vec<
     inputs.chain(output).collect()
 }
 
-/// All daemons that the caller's token names; `None` if it names none.
-pub(super) fn own_daemons(token: &TokenSource) -> Option<Vec<Intent>> {
+/// The intents that `want` makes of the named rights in the caller's token; `None` if it makes none.
+fn of_token(
+    token: &TokenSource,
+    want: impl Fn(&NamedRight) -> Option<Intent>,
+) -> Option<Vec<Intent>> {
     let token: Token = token.given()?.expose().parse().ok()?;
     let wants = token.claims().capabilities.iter().filter_map(|own| match own {
-        Capability::Named { right } if right.is_in(Scope::Daemons) => {
-            Some(Intent::Daemons { prefix: right.prefix.parse().ok()? })
-        }
+        Capability::Named { right } => want(right),
         _ => None,
     });
     Some(wants.collect::<Vec<_>>()).filter(|wants| !wants.is_empty())
+}
+
+/// All daemons that the caller's token names; `None` if it names none.
+pub(super) fn own_daemons(token: &TokenSource) -> Option<Vec<Intent>> {
+    of_token(token, |right| {
+        let prefix = right.prefix.parse().ok()?;
+        right.is_in(Scope::Daemons).then_some(Intent::Daemons { prefix })
+    })
+}
+
+/// The logs under a prefix that the caller's token may read; `None` if there can be none.
+pub(super) fn own_logs(token: &TokenSource, under: &str) -> Option<Vec<Intent>> {
+    of_token(token, |right| {
+        let is_under = right.prefix.to_ascii_lowercase().starts_with(&under.to_ascii_lowercase());
+        let may_read = right.allows(Role::Read, Scope::Logs, &right.prefix);
+        let prefix = right.prefix.parse().ok()?;
+        (is_under && may_read).then_some(Intent::Read { prefix })
+    })
 }
 
 pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure> {

@@ -265,7 +265,11 @@ pub(super) async fn list(
         if let Some(last) = services.last().map(|last| &last.name).or(after.as_ref()) {
             scan = scan.past_all_under(last);
         }
-        let Some((name, _)) = scan.keys(&*store, 1).await?.pop() else {
+        // A prefix with a colon reaches beyond the name, into the id of an instance.
+        let found = scan.keys(&*store, 1).await?.pop();
+        let Some((name, _)) =
+            found.filter(|(name, _)| name.as_bytes().starts_with(prefix.as_bytes()))
+        else {
             return Ok(ServiceListed { services, is_truncated: false });
         };
         if services.len() == limit {

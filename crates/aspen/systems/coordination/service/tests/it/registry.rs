@@ -87,6 +87,10 @@ async fn instances_are_found_by_version_tags_and_health() {
     assert_eq!((listed, all.is_truncated), (names(&["api-2", "api", "apis"]), false));
     let page = node.ask(list(1, Some(name("api-2")))).await.unwrap();
     assert_eq!((&page.services[0].name, page.is_truncated), (&name("api"), true));
+    for prefix in ["api:", "api:a"] {
+        let list = ServiceList { prefix: prefix.to_owned(), limit: 10, after: None };
+        assert_eq!(node.ask(list).await.unwrap().services, [], "no name has a colon");
+    }
 }
 
 #[tokio::test(start_paused = true)]

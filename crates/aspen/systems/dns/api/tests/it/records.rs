@@ -2,7 +2,9 @@
 
 use aspen_api::{ErrorCode, Request};
 use aspen_dns::limits::MAX_DNS_DATA_BYTES;
-use aspen_dns::{DnsDeleteRecords, DnsGetRecords, DnsScanRecords, DnsSetRecord, RecordType};
+use aspen_dns::{
+    DnsDeleteRecords, DnsGetRecords, DnsListZones, DnsScanRecords, DnsSetRecord, RecordType,
+};
 
 use crate::node::{Node, name, record};
 
@@ -93,12 +95,20 @@ async fn records_are_listed_page_by_page() {
 }
 
 #[tokio::test]
-async fn a_damaged_record_is_an_error_until_it_is_deleted() {
+async fn a_damaged_row_fails_its_own_reads_and_no_list() {
     use aspen_api::KeyValueStore;
     let (node, domain) = (Node::start(), name("a.test"));
-    node.store.set("dns:_record:a.test:A".parse().unwrap(), "damaged").await.unwrap();
-    let list = DnsScanRecords { prefix: String::new(), limit: 10, after: None };
-    assert_eq!(node.ask(list.clone()).await.unwrap_err().code, ErrorCode::InternalError);
+    node.fill(&[("b.test", RecordType::A, &["10.0.0.1"])]).await;
+    node.ask(crate::node::zone("b.test")).await.unwrap();
+    for key in ["dns:_record:a.test:A", "dns:_zone:a.test"] {
+        node.store.set(key.parse().unwrap(), "damaged").await.unwrap();
+    }
+    let list = DnsScanRecords { prefix: String::new(), limit: 1, after: None };
+    assert_eq!(node.ask(list).await.unwrap().records[0].domain, name("b.test"));
+    let zones = node.ask(DnsListZones { limit: 1, after: None }).await.unwrap().zones;
+    assert_eq!(zones[0].name, name("b.test"));
+    let get = DnsGetRecords { domain: domain.clone(), record_type: None };
+    assert_eq!(node.ask(get.clone()).await.unwrap_err().code, ErrorCode::InternalError);
     assert_eq!(node.ask(DnsDeleteRecords { domain, record_type: None }).await.unwrap().count, 1);
-    assert_eq!(node.ask(list).await.unwrap().records, []);
+    assert_eq!(node.ask(get).await.unwrap().records, []);
 }

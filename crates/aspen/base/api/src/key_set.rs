@@ -95,6 +95,20 @@ impl KeySet {
     }
 }
 
+impl KeyRange {
+    /// The parts of the range that a user sees, in ascending order: all but the reserved prefixes. A range
+    /// that lies within one reserved prefix asks for its keys, and stays whole.
+    pub fn visible_parts(self) -> Vec<Self> {
+        let mut reserved = RESERVED_PREFIXES.iter().map(|prefix| prefix.as_bytes());
+        match reserved.find(|prefix| self.reaches(prefix)) {
+            Some(prefix) if !self.is_within(prefix) => {
+                KeySet(vec![self]).and(&KeySet::unreserved()).0
+            }
+            _ => vec![self],
+        }
+    }
+}
+
 impl Wire for KeySet {
     fn put(&self, out: &mut Vec<u8>) {
         self.0.put_bounded(out);
@@ -144,6 +158,18 @@ mod tests {
         assert!(own.around(b"dns").is_some() && own.around(b"dns:x").is_none());
         assert!(own.around(b"dns;").is_some() && own.around(b"\xff").is_some());
         assert!(under(&["_sys:a", "dns:"]).and(&KeySet::unreserved()).is_empty());
+    }
+
+    #[test]
+    fn a_range_shows_reserved_keys_only_if_it_names_no_others() {
+        let range = |prefix: &str| KeyRange::from(prefix.parse::<Prefix>().unwrap());
+        assert_eq!(KeyRange::ALL.visible_parts(), KeySet::unreserved().0);
+        for whole in RESERVED_PREFIXES.into_iter().chain(["app/", "_sys:etcd:"]) {
+            assert_eq!(range(whole).visible_parts(), [range(whole)]);
+        }
+        let parts = KeySet(range("dn").visible_parts());
+        assert!(parts.around(b"dns").is_some() && parts.around(b"dns;").is_some());
+        assert!(parts.around(b"dns:x").is_none() && parts.around(b"do").is_none());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Keys under a reserved prefix belong to services of Aspen. A range shows them only if all of it lies under
 //! such a prefix, so a client that reads or deletes "everything" gets only its own keys.
 
-use aspen_api::{Key, KeyRange, Prefix, RESERVED_PREFIXES};
+use aspen_api::{Key, KeyRange};
 use bytes::Bytes;
 
 use crate::status::Status;
@@ -39,7 +39,7 @@ impl Span {
         let range = bounds(key, end)?;
         Ok(Self::Ranges(match range.end() {
             Some(end) if end <= range.start() => Vec::new(),
-            _ => visible(range),
+            _ => range.visible_parts(),
         }))
     }
 
@@ -52,33 +52,11 @@ impl Span {
     }
 }
 
-/// The parts of a range between the keys of services.
-pub(crate) fn visible(range: KeyRange) -> Vec<KeyRange> {
-    let is_reserved = |prefix: &&str| range.reaches(prefix.as_bytes());
-    let mut reserved: Vec<_> = RESERVED_PREFIXES.iter().copied().filter(is_reserved).collect();
-    if reserved.is_empty() || reserved.iter().any(|prefix| range.is_within(prefix.as_bytes())) {
-        return vec![range];
-    }
-    reserved.sort_unstable();
-    let end = range.end().map(Bytes::copy_from_slice);
-    let (mut start, mut parts) = (Some(Bytes::copy_from_slice(range.start())), Vec::new());
-    let until = reserved.into_iter().filter_map(|prefix| Prefix::try_from(prefix).ok());
-    for hidden in until.map(KeyRange::from) {
-        let Some(from) = start else { break };
-        if from < hidden.start() {
-            let before = KeyRange::new(from, Some(Bytes::copy_from_slice(hidden.start())));
-            parts.extend(before.ok());
-        }
-        start = hidden.end().map(Bytes::copy_from_slice);
-    }
-    let is_left = |from: &Bytes| end.as_ref().is_none_or(|end| from < end);
-    parts.extend(start.filter(is_left).and_then(|from| KeyRange::new(from, end).ok()));
-    parts
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use aspen_api::{Prefix, RESERVED_PREFIXES};
 
     use super::*;
 

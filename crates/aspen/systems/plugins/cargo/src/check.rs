@@ -4,15 +4,15 @@ use std::path::Path;
 
 use aspen_plugin_api::Manifest;
 use aspen_plugin_module::inspect;
-use net_types::Exit;
+use net_types::Failure;
 
 use crate::project::{self, Package, SDK};
-use crate::{Failure, say};
+use crate::say;
 
 pub(crate) fn run() -> Result<String, Failure> {
     let folder = project::folder()?;
     let mut problems = Vec::new();
-    let mut keep = |failure: Failure| problems.extend(failure.problems);
+    let mut keep = |failure: Failure| problems.push(failure.message);
     let manifest = project::manifest(&folder).map_err(&mut keep).ok();
     let package = Package::read(&folder).map_err(&mut keep).ok();
     let manifest = manifest.map(|(manifest, unknown)| {
@@ -35,7 +35,7 @@ pub(crate) fn run() -> Result<String, Failure> {
         problems.extend(module_problems(module, &folder)?);
     }
     if !problems.is_empty() {
-        return Err(Failure { exit: Exit::Failed, problems });
+        return Err(Failure::other(problems.join("\n")));
     }
     let module = module
         .map_or("the module is not built".to_owned(), |path| format!("{} is fine", path.display()));

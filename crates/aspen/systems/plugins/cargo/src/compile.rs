@@ -4,9 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use aspen_plugin_api::module_hash;
-use net_types::Exit;
+use net_types::Failure;
 
-use crate::Failure;
 use crate::project::{self, Package};
 
 /// Also used by `examples/guests/build`.
@@ -29,7 +28,7 @@ fn compile(folder: &Path, is_release: bool) -> Result<(), Failure> {
         .status();
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(Failure::new(Exit::Failed, "the module was not built; see above")),
-        Err(error) => Err(Failure::new(Exit::Failed, format!("cannot run bash: {error}"))),
+        Ok(_) => Err(Failure::other("the module was not built; see above")),
+        Err(error) => Err(Failure::other(format!("cannot run bash: {error}"))),
     }
 }

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use aspen_plugin_api::Manifest;
 use clap::{Args, ValueEnum};
-use net_types::Exit;
+use net_types::{Exit, Failure};
 
-use crate::{Failure, sdk};
+use crate::sdk;
 
 #[derive(Debug, Args)]
 pub(crate) struct Init {
@@ -90,7 +90,7 @@ impl Init {
             Err(_) => vec!["name: use letters, digits, _ and -".into()],
         };
         if !problems.is_empty() {
-            return Err(Failure { exit: Exit::Usage, problems });
+            return Err(Failure::usage(problems.join("\n")));
         }
         let cargo = include_str!("../templates/project.toml").replace("my-plugin", &module);
         let readme = named(&include_str!("../templates/readme.md").replace("REQUEST", request))
@@ -120,13 +120,13 @@ fn create(folder: &Path) -> Result<(), Failure> {
                 format!("{} exists already; pass a new folder with --output", folder.display());
             Failure::new(Exit::Exists, text)
         }
-        _ => Failure::new(Exit::Failed, format!("cannot create {}: {error}", folder.display())),
+        _ => Failure::other(format!("cannot create {}: {error}", folder.display())),
     })
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-    created.and_then(|()| fs::write(path, text)).map_err(|error| {
-        Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
-    })
+    created
+        .and_then(|()| fs::write(path, text))
+        .map_err(|error| Failure::other(format!("cannot write {}: {error}", path.display())))
 }

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use net_types::{EXIT_CODES, EntityId, Exit, visible};
+use net_types::{EXIT_CODES, EntityId, Exit, Failure, visible};
 
 use crate::init::Init;
 
@@ -103,20 +103,6 @@ Examples:
     },
 }
 
-/// Why a command did not do what it was told to.
-#[derive(Debug, PartialEq, Eq)]
-struct Failure {
-    exit: Exit,
-    /// Everything that is wrong.
-    problems: Vec<String>,
-}
-
-impl Failure {
-    fn new(exit: Exit, problem: impl Into<String>) -> Self {
-        Self { exit, problems: vec![problem.into()] }
-    }
-}
-
 fn main() -> ExitCode {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     // Cargo passes the name under which it was asked for this program.
@@ -138,7 +124,8 @@ fn main() -> ExitCode {
             code(Exit::Done)
         }
         Err(failure) => {
-            failure.problems.iter().for_each(|problem| say("error", problem));
+            // A check finds several problems, and gives each a line.
+            failure.message.lines().for_each(|problem| say("error", problem));
             code(failure.exit)
         }
     }

@@ -5,40 +5,36 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aspen_plugin_api::Manifest;
-use net_types::Exit;
+use net_types::Failure;
 use serde_json::Value;
-
-use crate::Failure;
 
 /// The library that plugins need.
 pub(crate) const SDK: &str = "aspen-wasm-guest-sdk";
 
 /// The closest folder with a plugin.json, from the current one upwards.
 pub(crate) fn folder() -> Result<PathBuf, Failure> {
-    let here = std::env::current_dir().map_err(|error| {
-        Failure::new(Exit::Failed, format!("cannot tell the current folder: {error}"))
-    })?;
+    let here = std::env::current_dir()
+        .map_err(|error| Failure::other(format!("cannot tell the current folder: {error}")))?;
     let found = here.ancestors().find(|folder| folder.join("plugin.json").is_file());
     found.map(Path::to_owned).ok_or_else(|| {
         let text = "there is no plugin.json here or in a folder above. Change into the folder of a \
                     plugin, or make one with `cargo aspen-plugin init NAME`";
-        Failure::new(Exit::NotFound, text)
+        Failure::not_found(text)
     })
 }
 
 /// Reads a file; the error names it.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(path).map_err(|error| {
-        Failure::new(Exit::Failed, format!("cannot read {}: {error}", path.display()))
-    })
+    fs::read(path)
+        .map_err(|error| Failure::other(format!("cannot read {}: {error}", path.display())))
 }
 
 /// Reads plugin.json. Also returns the names of fields that have no meaning.
 pub(crate) fn manifest(folder: &Path) -> Result<(Manifest, Vec<String>), Failure> {
     let text = String::from_utf8(read(&folder.join("plugin.json"))?);
-    let text = text.map_err(|_| Failure::new(Exit::Usage, "plugin.json is no text in UTF-8"))?;
+    let text = text.map_err(|_| Failure::usage("plugin.json is no text in UTF-8"))?;
     let parsed = Manifest::parse(&text);
-    parsed.map_err(|error| Failure::new(Exit::Usage, format!("plugin.json: {error}")))
+    parsed.map_err(|error| Failure::usage(format!("plugin.json: {error}")))
 }
 
 /// What cargo knows of a plugin.
@@ -62,17 +58,16 @@ impl Package {
             .args(["metadata", "--no-deps", "--format-version", "1"])
             .current_dir(folder)
             .output();
-        let output = asked
-            .map_err(|error| Failure::new(Exit::Failed, format!("cannot run cargo: {error}")))?;
+        let output = asked.map_err(|error| Failure::other(format!("cannot run cargo: {error}")))?;
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
             let said = said.trim().trim_start_matches("error: ");
-            return Err(Failure::new(Exit::Usage, format!("Cargo.toml: {said}")));
+            return Err(Failure::usage(format!("Cargo.toml: {said}")));
         }
         let found = serde_json::from_slice(&output.stdout).ok();
         found.and_then(|metadata| Self::find(&metadata, folder)).ok_or_else(|| {
             let text = format!("there is no package in {}: add a Cargo.toml", folder.display());
-            Failure::new(Exit::Usage, text)
+            Failure::usage(text)
         })
     }
 

@@ -10,7 +10,7 @@ use clap::Args;
 use tokio::time::{sleep, timeout};
 
 use super::members::known_members;
-use super::{changed, listed};
+use super::status::{changed, listed};
 use crate::outcome::{Exit, Failure, Outcome};
 
 /// Time for a new leader to finish a change that the last leader began.

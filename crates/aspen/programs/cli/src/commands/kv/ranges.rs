@@ -4,7 +4,7 @@
 //! other, at one revision.
 
 use aspen_api::kv::{CountKeys, Order, ScanKeys, ScanResult};
-use aspen_api::{KeyRange, KeySet, Prefix, RESERVED_PREFIXES, Revision};
+use aspen_api::{KeyRange, Prefix, Revision};
 use aspen_client::Client;
 use bytes::{Buf, Bytes};
 
@@ -16,19 +16,7 @@ pub(super) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
     if prefix.as_bytes().starts_with(b"_") {
         return vec![range];
     }
-    let users = KeySet::unreserved();
-    let reserved = RESERVED_PREFIXES.iter().filter_map(|text| text.parse::<Prefix>().ok());
-    let ends =
-        reserved.filter_map(|prefix| KeyRange::from(prefix).end().map(Bytes::copy_from_slice));
-    let mut starts: Vec<Bytes> = ends.filter(|end| range.contains(end)).collect();
-    starts.push(Bytes::copy_from_slice(range.start()));
-    starts.sort();
-    starts.dedup();
-    let part = |start: Bytes| {
-        let end = [users.around(&start)?.end(), range.end()].into_iter().flatten().min();
-        KeyRange::new(start, end.map(Bytes::copy_from_slice)).ok()
-    };
-    let parts: Vec<KeyRange> = starts.into_iter().filter_map(part).collect();
+    let parts = range.clone().visible_parts();
     // The user has asked for reserved keys alone.
     if parts.is_empty() { vec![range] } else { parts }
 }

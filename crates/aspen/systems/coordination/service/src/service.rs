@@ -9,8 +9,8 @@ use crate::executor::Executor;
 use crate::leader_mark::LeaderMark;
 use crate::{barrier, counter, election, limiter, lock, queue, rwlock, semaphore, sequence};
 
-/// Counters, locks and the like over a store. Operations run on the runtime that adds the service to a registry:
-/// in a node, the runtime of consensus.
+/// Counters, locks and the like over a store. Operations run on the runtime that adds the service to a
+/// registry: in a node, the runtime of consensus.
 pub struct CoordinationService<S> {
     store: S,
     member: Arc<dyn Member>,

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! request   version u8 = 1 · request id (0, or 1 and client [16] · counter LEB128 · since LEB128;
-//!             2 in place of 1 and 3 in place of 0 if a member passes the request on)
+//!             2 in place of 1 and 3 in place of 0 if a member passes the request on; 4 more if a
+//!             team follows) · team
 //!           · token (0, or 1 and a byte string) · number u16 little-endian · body to the end
 //! response  version u8 = 1 · applied revision LEB128 · 0 and the reply, or 1 and the error
 //! ```
@@ -16,6 +17,7 @@ use bytes::Bytes;
 
 use crate::codec::{Bounded, DecodeError, Input, Wire, put_varint};
 use crate::limits::MAX_TOKEN_BYTES;
+use crate::team::TeamName;
 use crate::{ApiError, ErrorCode, Number, Request, Revision};
 
 /// The version of both frames.
@@ -88,6 +90,8 @@ pub struct RequestFrame {
     /// Whether a service of a member asks. The id is the one under which the cluster knows the write, and no
     /// longer the client's.
     pub is_passed_on: bool,
+    /// The team for which that service writes.
+    pub team: Option<TeamName>,
     /// A capability token, at most 8 KiB.
     pub token: Option<Bytes>,
     /// Which request it is.
@@ -111,21 +115,25 @@ const NO_ID: u8 = 0;
 const CLIENTS_ID: u8 = 1;
 const PASSED_ON_ID: u8 = 2;
 const PASSED_ON_WITHOUT_ID: u8 = 3;
+/// Added to these if a team follows the id.
+const HAS_TEAM: u8 = 4;
 
 fn put_head(
-    (request_id, is_passed_on): (RequestId, bool),
+    (request_id, is_passed_on, team): (RequestId, bool, Option<&TeamName>),
     token: Option<&Bytes>,
     number: Number,
     out: &mut Vec<u8>,
 ) {
     out.push(FRAME_VERSION);
+    let has_team = team.map_or(0, |_| HAS_TEAM);
     match request_id.some() {
-        None => out.push(if is_passed_on { PASSED_ON_WITHOUT_ID } else { NO_ID }),
+        None => out.push(has_team | if is_passed_on { PASSED_ON_WITHOUT_ID } else { NO_ID }),
         Some(id) => {
-            out.push(if is_passed_on { PASSED_ON_ID } else { CLIENTS_ID });
+            out.push(has_team | if is_passed_on { PASSED_ON_ID } else { CLIENTS_ID });
             id.put(out);
         }
     }
+    team.iter().for_each(|team| team.put(out));
     out.push(token.is_some().into());
     if let Some(token) = token {
         token.put_bounded(out);
@@ -140,15 +148,20 @@ fn head_hint(token: Option<&Bytes>) -> usize {
 impl RequestFrame {
     /// The frame of a request.
     pub fn of<R: Request>(request: &R, request_id: RequestId, token: Option<&Bytes>) -> Bytes {
-        Self::with_id(request, (request_id, false), token)
+        Self::with_id(request, (request_id, false, None), token)
     }
 
-    /// The frame of a request that a member passes on to the leader.
+    /// The frame of a request that a member passes on to the leader, for the [current](crate::team::current)
+    /// team.
     pub fn passed_on<R: Request>(request: &R, request_id: RequestId) -> Bytes {
-        Self::with_id(request, (request_id, true), None)
+        Self::with_id(request, (request_id, true, crate::team::current().as_ref()), None)
     }
 
-    fn with_id<R: Request>(request: &R, id: (RequestId, bool), token: Option<&Bytes>) -> Bytes {
+    fn with_id<R: Request>(
+        request: &R,
+        id: (RequestId, bool, Option<&TeamName>),
+        token: Option<&Bytes>,
+    ) -> Bytes {
         let mut out = Vec::with_capacity(head_hint(token) + request.size_hint());
         put_head(id, token, R::NUMBER, &mut out);
         request.put(&mut out);
@@ -158,7 +171,7 @@ impl RequestFrame {
     /// The frame.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(head_hint(self.token.as_ref()) + self.body.len());
-        let id = (self.request_id, self.is_passed_on);
+        let id = (self.request_id, self.is_passed_on, self.team.as_ref());
         put_head(id, self.token.as_ref(), self.number, &mut out);
         out.extend_from_slice(&self.body);
         out.into()
@@ -168,7 +181,8 @@ impl RequestFrame {
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut input = Input::new(bytes);
         take_version(&mut input)?;
-        let whose = input.u8()?;
+        let flags = input.u8()?;
+        let (whose, has_team) = (flags & !HAS_TEAM, flags & HAS_TEAM != 0);
         let request_id = match whose {
             NO_ID | PASSED_ON_WITHOUT_ID => RequestId::NONE,
             CLIENTS_ID | PASSED_ON_ID => {
@@ -178,9 +192,13 @@ impl RequestFrame {
             _ => return Err(DecodeError::BadValue("request id")),
         };
         let is_passed_on = [PASSED_ON_ID, PASSED_ON_WITHOUT_ID].contains(&whose);
+        if has_team && !is_passed_on {
+            return Err(DecodeError::BadValue("team"));
+        }
+        let team = has_team.then(|| TeamName::take(&mut input)).transpose()?;
         let token = Option::<Bytes>::take_bounded(&mut input, "token", MAX_TOKEN_BYTES)?;
         let number = Number::from_wire(u16::from_le_bytes(input.array()?));
-        Ok(Self { request_id, is_passed_on, token, number, body: input.rest() })
+        Ok(Self { request_id, is_passed_on, team, token, number, body: input.rest() })
     }
 }
 

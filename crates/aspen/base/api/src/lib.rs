@@ -26,6 +26,7 @@ mod secret;
 pub mod service;
 pub mod status;
 mod store;
+pub mod team;
 pub mod testing;
 mod ticket;
 mod time;

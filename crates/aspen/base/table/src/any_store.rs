@@ -11,11 +11,12 @@ use aspen_api::lease::{
     LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
 use aspen_api::service::BoxFuture;
+use aspen_api::team::{self, TeamName};
 use aspen_api::{ApiError, KeyValueStore, RequestId, StoreFuture};
 
 /// Any [`KeyValueStore`], at the price of one allocation for each call. Clones are handles of the same store.
 #[derive(Clone)]
-pub struct AnyStore(Arc<dyn Boxed>);
+pub struct AnyStore(Arc<dyn Boxed>, Option<TeamName>);
 
 macro_rules! forward {
     ($($method:ident($($name:ident: $type:ty),*) -> $reply:ty;)*) => {
@@ -31,7 +32,7 @@ macro_rules! forward {
 
         impl KeyValueStore for AnyStore {
             $(fn $method(&self, $($name: $type),*) -> impl StoreFuture<$reply> {
-                Boxed::$method(&*self.0, $($name),*)
+                team::scope(self.1.clone(), Boxed::$method(&*self.0, $($name),*))
             })*
         }
     };
@@ -53,6 +54,13 @@ forward! {
 impl AnyStore {
     /// Hides the type of a store.
     pub fn new(store: impl KeyValueStore) -> Self {
-        Self(Arc::new(store))
+        Self(Arc::new(store), None)
+    }
+
+    /// The same store, whose writes count for the share of a team. A handler of a request needs this only if
+    /// another team than its caller's is to pay.
+    #[must_use]
+    pub fn for_team(&self, team: Option<&str>) -> Self {
+        Self(self.0.clone(), team.map(TeamName::new))
     }
 }

@@ -358,12 +358,7 @@ fn site(
         store: AnyStore::new(node.store()),
         guarded_store: crate::protected::guard(node.store()),
         blobs: Blobs::through(mesh, mesh.node_id()),
-        room: match settings.tokens.policy() {
-            TokenPolicy::Ignored => Room::default(),
-            TokenPolicy::Optional | TokenPolicy::Required => {
-                Room::with_shares(settings.data_dir.clone())
-            }
-        },
+        room: node.room().clone(),
         pool,
         ports: Ports {
             host: settings.http.addr.ip(),
@@ -478,6 +473,12 @@ async fn start_node(
         history: settings.history,
         backup,
         authorizer: settings.tokens.authorizer(),
+        room: match settings.tokens.policy() {
+            TokenPolicy::Ignored => Room::default(),
+            TokenPolicy::Optional | TokenPolicy::Required => {
+                Room::with_shares(settings.data_dir.clone())
+            }
+        },
         has_run,
         machine_of: machines.names(),
         ..ClusterConfig::new(identity.member_id, addr, disk)

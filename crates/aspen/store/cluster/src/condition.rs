@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_api::{ApiError, ErrorCode};
 
-use crate::room::KnownDiskSpace;
+use crate::room::{Known, QuorumSpace, RowLimits};
 
 /// The request was not carried out, and another node or a later try may do better.
 pub(crate) fn unavailable(text: &str) -> ApiError {
@@ -30,7 +30,9 @@ pub(crate) struct Condition {
     is_different: AtomicBool,
     is_stopping: AtomicBool,
     /// What the data disks have room for.
-    pub(crate) rooms: KnownDiskSpace,
+    pub(crate) rooms: Known<QuorumSpace>,
+    /// How much of them teams may fill with rows.
+    pub(crate) row_limits: Known<RowLimits>,
 }
 
 impl Condition {

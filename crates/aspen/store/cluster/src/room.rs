@@ -149,17 +149,33 @@ fn adds_data(command: &Command) -> bool {
     }
 }
 
-/// The rooms as a node knows them.
-#[derive(Default)]
-pub(crate) struct KnownDiskSpace(Mutex<QuorumSpace>);
+/// Bytes that the rows of all teams may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowLimits {
+    /// On this node's disk.
+    pub(crate) own: u64,
+    /// On the disks of a majority.
+    pub(crate) quorum: u64,
+}
 
-impl KnownDiskSpace {
-    pub(crate) fn get(&self) -> QuorumSpace {
+impl Default for RowLimits {
+    /// Until the first look at the disk.
+    fn default() -> Self {
+        Self { own: u64::MAX, quorum: u64::MAX }
+    }
+}
+
+/// The result of the last look at the disks.
+#[derive(Default)]
+pub(crate) struct Known<T>(Mutex<T>);
+
+impl<T: Copy> Known<T> {
+    pub(crate) fn get(&self) -> T {
         *lock(&self.0)
     }
 
-    pub(crate) fn set(&self, rooms: QuorumSpace) {
-        *lock(&self.0) = rooms;
+    pub(crate) fn set(&self, value: T) {
+        *lock(&self.0) = value;
     }
 }
 

@@ -20,6 +20,7 @@ use aspen_api::{ApiError, ErrorCode, Level, Revision, UnixMillis};
 use crate::layout::{Damaged, HEADER_KEY, LAYOUT_VERSION, decode_record, put_stamp};
 use crate::lifetime::load_lease;
 use crate::limits::{MAX_LEASE_KEYS, MAX_LOG_TIME_MS, REMOVED_PER_TICK};
+use crate::shares::Ledger;
 use crate::{
     Command, Fault, Header, Proposal, ReadTables, Reply, Rows, StateError, StepResult, TableId,
     TickResult, WriteTables,
@@ -65,6 +66,16 @@ pub struct Applier<'t, T> {
     /// Keys of ended leases that the entry may still delete beside its budget. `None` below the feature level
     /// that ends leases at once.
     pub(crate) lease_budget: Option<usize>,
+    /// The entry's changes of shares.
+    pub(crate) ledger: Ledger,
+}
+
+/// The state before a command that may still be refused.
+pub(crate) struct Savepoint<T> {
+    tables: T,
+    header: Header,
+    changes: usize,
+    ledger: Ledger,
 }
 
 impl<'t, T: WriteTables> Applier<'t, T> {
@@ -80,6 +91,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             changes: Vec::new(),
             removed_bytes: 0,
             lease_budget: None,
+            ledger: Ledger::default(),
         })
     }
 
@@ -115,6 +127,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         self.removed_bytes = if ends_whole_leases { self.changes.len() } else { 0 };
         let reply = self.answer(proposal, &mut budget)?;
         self.put_changes(proposal.wall)?;
+        self.put_shares()?;
         Ok(reply)
     }
 
@@ -124,11 +137,27 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         {
             return Ok(reply);
         }
-        let reply = self.execute(proposal, budget)?;
+        let reply = match &proposal.share {
+            None => self.execute(proposal, budget)?,
+            Some(share) => match self.execute_in_share(share, proposal, budget)? {
+                Ok(reply) => reply,
+                Err(error) => return Ok(Reply::Refused { error }),
+            },
+        };
         if let Some(id) = proposal.request_id {
             self.record(id, &reply)?;
         }
         Ok(reply)
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint<T> {
+        let (tables, header) = (self.tables.clone(), self.header.clone());
+        Savepoint { tables, header, changes: self.changes.len(), ledger: self.ledger.clone() }
+    }
+
+    pub(crate) fn roll_back(&mut self, to: Savepoint<T>) {
+        (*self.tables, self.header, self.ledger) = (to.tables, to.header, to.ledger);
+        self.changes.truncate(to.changes);
     }
 
     /// Ends an entry that changed something.
@@ -166,7 +195,11 @@ impl<'t, T: WriteTables> Applier<'t, T> {
         Ok(())
     }
 
-    fn execute(&mut self, proposal: &Proposal, budget: &mut usize) -> Result<Reply, Fault<T>> {
+    pub(crate) fn execute(
+        &mut self,
+        proposal: &Proposal,
+        budget: &mut usize,
+    ) -> Result<Reply, Fault<T>> {
         let reach = proposal.reach.as_ref();
         match &proposal.command {
             Command::Transact { request } => self.transact(request, reach),

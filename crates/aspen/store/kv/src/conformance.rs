@@ -7,13 +7,16 @@ use aspen_api::kv::{
     TransactionOperation, WriteOperation,
 };
 use aspen_api::lease::{LeaseGrant, LeaseRevoke};
+use aspen_api::team::TeamName;
 use aspen_api::{ClientId, Key, KeyRange, LeaseId, Level, RequestId, Revision};
 use bytes::Bytes;
 
 #[cfg(test)]
 use crate::snapshot::Restore;
 use crate::snapshot::SnapshotStream;
-use crate::{Applier, Command, MemoryTables, Proposal, ReadTables, TableId, View, WriteTables};
+use crate::{
+    Applier, Command, MemoryTables, Proposal, ReadTables, Share, TableId, View, WriteTables,
+};
 
 /// A row: its table, key and value.
 pub type Row = (TableId, Vec<u8>, Vec<u8>);
@@ -166,7 +169,10 @@ pub fn proposals(seed: u64, entries: u64) -> Vec<(Revision, Proposal)> {
             });
             let command = random.command(index);
             // What stands in a log has been through the codec.
-            let proposal = Proposal { wall: None, log_time_ms, request_id, reach: None, command };
+            let team = ["a", "b"].get(index as usize % 3).map(|name| TeamName::new(name));
+            let share = team.map(|team| Share { team, limit_bytes: 1 << 30 });
+            let proposal =
+                Proposal { wall: None, log_time_ms, request_id, reach: None, share, command };
             let decoded = Proposal::decode(proposal.encode(), Level::TOP).expect("decode");
             assert_eq!(decoded, proposal);
             (Revision(index), decoded)

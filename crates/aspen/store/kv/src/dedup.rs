@@ -10,7 +10,8 @@
 //! however far log time jumps and however late a copy arrives; what a client loses is the answer.
 //!
 //! Refusals and failed comparisons are recorded as well: a copy of the request may still be on its
-//! way, and must not be carried out once its sender was told that it failed.
+//! way, and must not be carried out once its sender was told that it failed. The exception is
+//! `DISK_FULL`, which clients do not take as final.
 //!
 //! A client's age is kept to the minute, so that a busy client does not move in the age table with
 //! every write; it is forgotten a minute later than the window promises.
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use crate::applier::{Applier, refused};
 use crate::layout::{Damaged, client_age, reply_key, split_be, split_client_age, take_varint};
 use crate::limits::{DEDUP_WINDOW_AGE, MAX_DEDUP_CLIENTS, MAX_RECORDED_REPLY_BYTES};
+use crate::shares::{Owner, Usage};
 use crate::{Fault, Header, ReadTables, Reply, Rows, StateError, TableId, View, WriteTables};
 
 /// Steps in which a client's age is kept.
@@ -69,13 +71,27 @@ fn recorded<T: ReadTables>(
     Ok(is_too_old.then(|| refused(ErrorCode::SessionExpired, message)))
 }
 
-/// When a client wrote last, to the minute.
-fn last_write<T: ReadTables>(tables: &T, client: ClientId) -> Result<Option<u64>, Fault<T>> {
+/// A row of the clients.
+#[derive(Clone, Copy)]
+pub(crate) struct Client {
+    /// When it wrote last, to the minute.
+    pub(crate) last_ms: u64,
+    /// The team that its replies count for: that of its first write.
+    pub(crate) owner: Option<Owner>,
+}
+
+pub(crate) fn load_client<T: ReadTables>(
+    tables: &T,
+    client: ClientId,
+) -> Result<Option<Client>, Fault<T>> {
     let Some(row) = tables.row(TableId::Clients, &client.0)? else { return Ok(None) };
-    match split_be(row.as_ref()) {
-        Some((last_ms, [])) => Ok(Some(last_ms)),
-        _ => Err(StateError::Corrupt(TableId::Clients)),
-    }
+    let (last_ms, rest) = split_be(row.as_ref()).ok_or(Damaged(TableId::Clients))?;
+    let owner = match split_be(rest) {
+        Some((team, [])) => Some(Owner(team)),
+        None if rest.is_empty() => None,
+        Some(_) | None => return Err(StateError::Corrupt(TableId::Clients)),
+    };
+    Ok(Some(Client { last_ms, owner }))
 }
 
 /// Whether a client's age stays as it is if it writes at `now_ms`.
@@ -84,7 +100,7 @@ pub(crate) fn has_written_lately<T: ReadTables>(
     client: ClientId,
     now_ms: u64,
 ) -> Result<bool, Fault<T>> {
-    Ok(last_write(tables, client)?.is_some_and(|last_ms| is_recent(last_ms, now_ms)))
+    Ok(load_client(tables, client)?.is_some_and(|known| is_recent(known.last_ms, now_ms)))
 }
 
 fn is_recent(last_ms: u64, now_ms: u64) -> bool {
@@ -108,6 +124,7 @@ impl<T: WriteTables> Applier<'_, T> {
 
     /// Records the answer to a request.
     pub(crate) fn record(&mut self, id: RequestId, reply: &Reply) -> Result<(), Fault<T>> {
+        let (owner, row_key) = (self.touch_client(id.client)?, reply_key(id.client, id.counter));
         self.row_scratch.clear();
         put_varint(id.counter, &mut self.row_scratch);
         put_varint(self.revision.0, &mut self.row_scratch);
@@ -115,20 +132,22 @@ impl<T: WriteTables> Applier<'_, T> {
             true => reply.without_values().put(&mut self.row_scratch),
             false => reply.put(&mut self.row_scratch),
         }
-        self.tables.put_row(
-            TableId::Replies,
-            &reply_key(id.client, id.counter),
-            &self.row_scratch,
-        )?;
-        self.touch_client(id.client)
+        if owner.is_some() {
+            let old = self.tables.row(TableId::Replies, &row_key)?.map(|row| row.as_ref().len());
+            self.refund(owner, old.map(Usage::of_reply).unwrap_or_default())?;
+            self.charge(owner, Usage::of_reply(self.row_scratch.len()))?;
+        }
+        self.tables.put_row(TableId::Replies, &row_key, &self.row_scratch)
     }
 
-    fn touch_client(&mut self, client: ClientId) -> Result<(), Fault<T>> {
+    /// Notes that a client writes now. Returns the owner of its replies.
+    fn touch_client(&mut self, client: ClientId) -> Result<Option<Owner>, Fault<T>> {
         let now_ms = self.header.log_time_ms;
-        match last_write(self.tables, client)? {
-            Some(last_ms) if is_recent(last_ms, now_ms) => return Ok(()),
-            Some(last_ms) => {
+        let owner = match load_client(self.tables, client)? {
+            Some(Client { last_ms, owner }) if is_recent(last_ms, now_ms) => return Ok(owner),
+            Some(Client { last_ms, owner }) => {
                 self.tables.delete_row(TableId::ClientAges, &client_age(last_ms, client))?;
+                owner
             }
             None => {
                 if self.header.client_count >= MAX_DEDUP_CLIENTS {
@@ -136,11 +155,14 @@ impl<T: WriteTables> Applier<'_, T> {
                     self.forget_oldest_client(&mut unlimited)?;
                 }
                 self.header.client_count += 1;
+                self.ledger.payer
             }
-        }
+        };
         self.header.oldest_client_ms = self.header.oldest_client_ms.min(now_ms);
-        self.tables.put_row(TableId::Clients, &client.0, &now_ms.to_be_bytes())?;
-        self.tables.put_row(TableId::ClientAges, &client_age(now_ms, client), &[])
+        let row: Vec<_> = [now_ms.to_be_bytes()].into_iter().chain(owner.map(Owner::key)).collect();
+        self.tables.put_row(TableId::Clients, &client.0, row.as_flattened())?;
+        self.tables.put_row(TableId::ClientAges, &client_age(now_ms, client), &[])?;
+        Ok(owner)
     }
 
     /// Forgets clients that were silent for longer than the window.
@@ -168,16 +190,18 @@ impl<T: WriteTables> Applier<'_, T> {
         let (_, client) = split_client_age(&age)?;
         let mut end = [0xff; 17];
         end[..16].copy_from_slice(&client.0);
-        let mut answers: Vec<Vec<u8>> = Vec::new();
+        let mut answers = Vec::new();
         let mut newest = self.header.forgotten_revision;
         for row in self.tables.rows(TableId::Replies, &client.0, Some(&end))? {
             let (row_key, row) = row?;
             newest = newest.max(split_reply(row.as_ref())?.revision);
-            answers.push(row_key.as_ref().to_vec());
+            answers.push((row_key.as_ref().to_vec(), Usage::of_reply(row.as_ref().len())));
         }
         self.header.forgotten_revision = newest;
         *budget = budget.saturating_sub(answers.len() + 1);
-        for row_key in answers {
+        let owner = load_client(self.tables, client)?.and_then(|known| known.owner);
+        for (row_key, usage) in answers {
+            self.refund(owner, usage)?;
             self.tables.delete_row(TableId::Replies, &row_key)?;
         }
         self.tables.delete_row(TableId::ClientAges, &age)?;

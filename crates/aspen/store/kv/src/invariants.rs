@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use aspen_api::{LeaseId, Revision};
+use aspen_api::codec::Wire;
+use aspen_api::{ClientId, LeaseId, Revision};
 
+use crate::dedup::load_client;
 use crate::layout::{
     Changes, Due, ItemMeta, Lease, client_age, decode_record, expiry_key, expiry_lease,
     history_key, lease_attachment, split_be, split_client_age, split_expiry, split_history_key,
     unescape,
 };
+use crate::shares::{Owner, Usage};
 use crate::{Fault, Header, ReadTables, Rows, StateError, TableId, load_header};
 
 /// Rows of one table by key.
@@ -20,6 +23,7 @@ pub fn check_invariants<T: ReadTables>(tables: &T) -> Result<(), StateError<T::E
     check_live(tables, &header)?;
     check_history(tables, &header)?;
     check_deadlines(tables, &header)?;
+    check_shares(tables)?;
     check_clients(tables, &header)
 }
 
@@ -135,6 +139,33 @@ fn check_deadlines<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fau
     Ok(())
 }
 
+/// The sums of each team are those of its rows.
+fn check_shares<T: ReadTables>(tables: &T) -> Result<(), Fault<T>> {
+    let mut sums = BTreeMap::<Owner, Usage>::new();
+    let mut count = |owner: Option<Owner>, usage| {
+        for owner in owner.into_iter().flat_map(|owner| [owner, Owner::ALL]) {
+            let sum = sums.entry(owner).or_default();
+            *sum = sum.combine(usage, u64::saturating_add);
+        }
+    };
+    for (key, row) in &all(tables, TableId::Live)? {
+        let (meta, _) = ItemMeta::split(row, TableId::Live)?;
+        count(meta.owner, meta.usage(key, row.len()));
+    }
+    for row in all(tables, TableId::Leases)?.values() {
+        let lease: Lease = decode_record(TableId::Leases, row)?;
+        count(lease.team.map(Owner), Usage::of_lease(&lease));
+    }
+    for (key, row) in &all(tables, TableId::Replies)? {
+        let client = key.first_chunk().ok_or(StateError::Corrupt(TableId::Replies))?;
+        let owner = load_client(tables, ClientId(*client))?.and_then(|known| known.owner);
+        count(owner, Usage::of_reply(row.len()));
+    }
+    let row = |(owner, sum): (Owner, Usage)| (owner.key().to_vec(), sum.to_bytes().to_vec());
+    assert_eq!(all(tables, TableId::Shares)?, sums.into_iter().map(row).collect(), "shares");
+    Ok(())
+}
+
 /// Clients and their ages belong together, and answers to clients that are known.
 fn check_clients<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault<T>> {
     let (clients, ages) = (all(tables, TableId::Clients)?, all(tables, TableId::ClientAges)?);
@@ -143,7 +174,7 @@ fn check_clients<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault
     for age in ages.keys() {
         let (last_ms, client) = split_client_age(age)?;
         assert!(header.oldest_client_ms <= last_ms, "{client:?} is forgotten too late");
-        assert_eq!(clients.get(&client.0[..]), Some(&last_ms.to_be_bytes().to_vec()));
+        assert_eq!(load_client(tables, client)?.map(|known| known.last_ms), Some(last_ms));
         assert_eq!(client_age(last_ms, client)[..], age[..]);
     }
     for answer in all(tables, TableId::Replies)?.keys() {

@@ -10,14 +10,15 @@
 //! Marks       log time be                             -> revision be
 //! Leases      lease id be                             -> Lease
 //! LeaseKeys   lease id be · key                       -> (empty)
-//! Clients     client [16]                             -> last write be
+//! Clients     client [16]                             -> last write be · [team be]
 //! ClientAges  last write be · client [16]             -> (empty)
 //! Replies     client [16] · slot u8                   -> counter LEB128 · revision LEB128 · Reply
+//! Shares      team be; 0 for all teams                -> Usage
 //!
 //! change      kind u8 · revisions that the value before had ended by then (LEB128)
 //!             · bytes of the value before in the history (LEB128) · key length LEB128 · key
 //! item        version · create revision · mod revision (LEB128) · flags u8
-//!             · [1: deadline LEB128] · [2: lease id LEB128] · value to the end
+//!             · [1: deadline LEB128] · [2: lease id LEB128] · [4: team be] · value to the end
 //! ```
 //!
 //! `be` is a big-endian u64, so that numbers order as bytes. A zero byte of a key is escaped as
@@ -32,6 +33,7 @@ use bytes::Bytes;
 
 use crate::TableId;
 use crate::limits::MAX_LEASE_OWNER_BYTES;
+use crate::shares::Owner;
 
 /// Key of the only row of `Meta`.
 pub(crate) const HEADER_KEY: &[u8] = b"header";
@@ -88,6 +90,8 @@ record! {
         /// The encoded [`KeySet`](aspen_api::KeySet) of its owner: the keys that who granted it may write.
         /// Absent below [`Level::LEASE_OWNERS`].
         pub owner: Option<Bytes> [MAX_LEASE_OWNER_BYTES] = None,
+        /// The hash of the team that it counts for.
+        pub team: Option<u64> = None,
     }
 }
 
@@ -130,6 +134,8 @@ pub(crate) struct ItemMeta {
     pub(crate) mod_revision: Revision,
     pub(crate) expires_at_ms: Option<u64>,
     pub(crate) lease_id: Option<LeaseId>,
+    /// The team that it counts for.
+    pub(crate) owner: Option<Owner>,
 }
 
 impl ItemMeta {
@@ -139,14 +145,30 @@ impl ItemMeta {
         put_varint(self.version, out);
         put_varint(self.create_revision.0, out);
         put_varint(self.mod_revision.0, out);
-        out.push(u8::from(self.expires_at_ms.is_some()) | u8::from(self.lease_id.is_some()) << 1);
+        out.push(
+            u8::from(self.expires_at_ms.is_some())
+                | u8::from(self.lease_id.is_some()) << 1
+                | u8::from(self.owner.is_some()) << 2,
+        );
         if let Some(deadline_ms) = self.expires_at_ms {
             put_varint(deadline_ms, out);
         }
         if let Some(lease) = self.lease_id {
             put_varint(lease.0, out);
         }
+        if let Some(owner) = self.owner {
+            out.extend_from_slice(&owner.key());
+        }
         out.extend_from_slice(value);
+    }
+
+    /// Bytes of an item row before its value.
+    pub(crate) fn encoded_len(&self) -> usize {
+        let varint = |number: u64| number.max(1).ilog2() as usize / 7 + 1;
+        let always = [self.version, self.create_revision.0, self.mod_revision.0];
+        let optional = self.expires_at_ms.into_iter().chain(self.lease_id.map(|id| id.0));
+        let numbers: usize = always.into_iter().chain(optional).map(varint).sum();
+        numbers + 1 + self.owner.map_or(0, |owner| owner.key().len())
     }
 
     /// Splits an item row; the rest is the value.
@@ -159,13 +181,17 @@ impl ItemMeta {
         let mod_revision = Revision(number()?);
         let (flags, rest) = row.split_first().ok_or(damaged)?;
         *row = rest;
-        if flags & !3 != 0 {
+        if flags & !7 != 0 {
             return Err(damaged);
         }
         let mut number = || take_varint(row).ok_or(damaged);
         let expires_at_ms = (flags & 1 != 0).then(&mut number).transpose()?;
         let lease_id = (flags & 2 != 0).then(&mut number).transpose()?.map(LeaseId);
-        Ok((Self { version, create_revision, mod_revision, expires_at_ms, lease_id }, row))
+        let (owner, value) = match flags & 4 != 0 {
+            true => split_be(row).map(|(team, value)| (Some(Owner(team)), value)).ok_or(damaged)?,
+            false => (None, *row),
+        };
+        Ok((Self { version, create_revision, mod_revision, expires_at_ms, lease_id, owner }, value))
     }
 
     /// The item with its value.
@@ -438,10 +464,12 @@ mod tests {
             mod_revision: Revision(301),
             expires_at_ms: Some(5),
             lease_id: Some(LeaseId(6)),
+            owner: Some(Owner(7)),
         };
         let mut row = Vec::new();
         meta.encode_row(b"v", &mut row);
-        assert_eq!(row, [1, 0xac, 2, 0xad, 2, 3, 5, 6, b'v']);
+        assert_eq!(row, [1, 0xac, 2, 0xad, 2, 7, 5, 6, 0, 0, 0, 0, 0, 0, 0, 7, b'v']);
+        assert_eq!(meta.encoded_len(), row.len() - 1);
         history_key(b"a\0b", Revision(0x0102), &mut row);
         assert_eq!(row, [b'a', 0, 0xff, b'b', 0, 1, 0, 0, 0, 0, 0, 0, 1, 2]);
         expiry_key(7, b"k", &mut row);
@@ -449,7 +477,8 @@ mod tests {
         assert_eq!(expiry_lease(7, LeaseId(9))[7..], [7, 1, 0, 0, 0, 0, 0, 0, 0, 9]);
         let (ttl_seconds, deadline_ms, key_count) = (60, 300, 2);
         let (ended, drained) = (None, Bytes::new());
-        let old = Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner: None };
+        let old =
+            Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner: None, team: None };
         assert_eq!(old.to_bytes()[..], [60, 0xac, 2, 2, 0, 0], "as below the level of owners");
         let owned = Lease { owner: Some("set".into()), ..old };
         assert_eq!(owned.to_bytes()[6..], [1, 3, b's', b'e', b't']);

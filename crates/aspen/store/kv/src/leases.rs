@@ -14,6 +14,7 @@ use crate::layout::{Lease, expiry_lease, lease_key};
 use crate::lifetime::load_lease;
 use crate::limits::MAX_LEASES;
 use crate::reach::{is_within, out_of_reach, owner};
+use crate::shares::Usage;
 use crate::{Fault, Renewal, Reply, Rows, TableId, WriteTables};
 
 impl<T: WriteTables> Applier<'_, T> {
@@ -44,7 +45,9 @@ impl<T: WriteTables> Applier<'_, T> {
         let deadline_ms = self.header.log_time_ms.saturating_add(ttl_seconds * 1_000);
         let (key_count, ended, drained) = (0, None, Bytes::new());
         let owner = (self.header.level >= Level::LEASE_OWNERS).then(|| owner(reach));
-        let lease = Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner };
+        let team = self.ledger.payer.map(|payer| payer.0);
+        let lease = Lease { ttl_seconds, deadline_ms, key_count, ended, drained, owner, team };
+        self.charge(self.ledger.payer, Usage::of_lease(&lease))?;
         self.put_lease(lease_id, &lease)?;
         self.queue_lease(lease_id, deadline_ms)?;
         self.header.lease_count += 1;

@@ -72,8 +72,14 @@ impl ReplicatedState for Arc<MemoryStore> {
         let mut state = lock(&self.state);
         let State { tables, revision, log_time_ms, .. } = &mut *state;
         *revision += 1;
-        let proposal =
-            Proposal { wall: None, log_time_ms: *log_time_ms, request_id, reach, command };
+        let proposal = Proposal {
+            wall: None,
+            log_time_ms: *log_time_ms,
+            request_id,
+            reach,
+            share: None,
+            command,
+        };
         let mut applier = Applier::open(tables).map_err(|_| broken())?;
         let reply = applier.apply(Revision(*revision), &proposal).map_err(|_| broken())?;
         let header = applier.finish().map_err(|_| broken())?;

@@ -15,6 +15,7 @@ use crate::layout::{
 };
 use crate::lifetime::{first_revision_at, load_lease};
 use crate::limits::{ENDED_KEY_BYTES, ENDED_ROW_BYTES, REMOVED_ROW_BYTES};
+use crate::shares::{Owner, Usage};
 use crate::{Fault, Header, Rows, StateError, TableId, WriteTables};
 
 impl<T: WriteTables> Applier<'_, T> {
@@ -122,6 +123,7 @@ impl<T: WriteTables> Applier<'_, T> {
         } else {
             *budget -= 1;
             self.tables.delete_row(TableId::Leases, &lease_key(id))?;
+            self.refund(lease.team.map(Owner), Usage::of_lease(&lease))?;
             self.header.lease_count = self.header.lease_count.saturating_sub(1);
             self.unqueue_lease(id, deadline_ms)?;
         }

@@ -11,6 +11,7 @@ use aspen_api::kv::{
 use crate::dedup::has_written_lately;
 use crate::layout::{ItemMeta, lease_key, reply_key};
 use crate::limits::REMOVED_ROW_BYTES;
+use crate::shares::Owner;
 use crate::versions::Deadline;
 use crate::{Command, Header, Proposal, ReadTables, TableId, View};
 
@@ -31,7 +32,8 @@ pub fn quick_cost<T: ReadTables>(
             && tables.is_resident(TableId::Clients, &id.client.0)
             && has_written_lately(tables, id.client, now_ms).unwrap_or(false)
     });
-    if !is_known {
+    let payer = proposal.share.as_ref().map(|share| Owner::of(&share.team));
+    if !is_known || payer.is_some_and(|payer| !has_usage(tables, payer)) {
         return None;
     }
     match &proposal.command {
@@ -64,8 +66,17 @@ fn transaction_cost<T: ReadTables>(tables: &T, request: &Transact) -> Option<usi
     compared.chain(steps).try_fold(0, |cost, touched| {
         let (key, more) = touched?;
         let found = resident(tables, key.as_bytes())?;
-        found.is_none_or(|found| found.deadline() == Deadline::NONE).then_some(cost + more)
+        let is_plain = |found: ItemMeta| {
+            found.deadline() == Deadline::NONE
+                && found.owner.is_none_or(|owner| has_usage(tables, owner))
+        };
+        found.is_none_or(is_plain).then_some(cost + more)
     })
+}
+
+/// Whether the sums of a team, and of all teams, are in memory.
+fn has_usage<T: ReadTables>(tables: &T, owner: Owner) -> bool {
+    [owner, Owner::ALL].iter().all(|owner| tables.is_resident(TableId::Shares, &owner.key()))
 }
 
 /// What memory knows of the newest value of a key; `None` if a medium knows more.

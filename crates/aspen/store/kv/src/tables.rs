@@ -40,6 +40,8 @@ numbers! {
         ClientAges = 9 as "client ages",
         /// (client id, slot) to the answer recorded there.
         Replies = 10 as "replies",
+        /// Team to the sums of its rows.
+        Shares = 11 as "shares",
     }
 }
 

@@ -16,7 +16,7 @@ use crate::applier::Applier;
 use crate::compare::{Visible, number_of, signed};
 use crate::limits::{MAX_CHANGES_BYTES, MAX_SCAN_PAGE_BYTES, MAX_TRANSACTION_READ_BYTES};
 use crate::versions::Deadline;
-use crate::{Fault, Header, Reply, View, WriteTables};
+use crate::{Fault, Reply, View, WriteTables};
 
 /// What a step did, or why the transaction is refused.
 type Outcome = Result<TransactionOutcome, ApiError>;
@@ -33,13 +33,6 @@ struct Used {
     read_keys: usize,
     /// Keys that its range deletions removed.
     deleted_keys: usize,
-}
-
-/// The state before the first write of a transaction that may still be refused.
-struct Savepoint<T> {
-    tables: T,
-    header: Header,
-    changes: usize,
 }
 
 impl<T: WriteTables> Applier<'_, T> {
@@ -62,11 +55,7 @@ impl<T: WriteTables> Applier<'_, T> {
         if let Some(error) = self.refuse_leases(branch, reach)? {
             return Ok(Reply::Refused { error });
         }
-        let before = is_refused_late(branch).then(|| Savepoint {
-            tables: self.tables.clone(),
-            header: self.header.clone(),
-            changes: self.changes.len(),
-        });
+        let before = is_refused_late(branch).then(|| self.savepoint());
         let history_bytes = self.header.history_bytes;
         let mut used = Used::default();
         let mut outcomes = Vec::with_capacity(branch.len());
@@ -77,9 +66,7 @@ impl<T: WriteTables> Applier<'_, T> {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) => {
                     if let Some(before) = before {
-                        *self.tables = before.tables;
-                        self.header = before.header;
-                        self.changes.truncate(before.changes);
+                        self.roll_back(before);
                     }
                     return Ok(Reply::Refused { error });
                 }

@@ -17,6 +17,7 @@ use crate::layout::{
     ChangeRow, ItemMeta, expiry_key, history_key, lease_attachment, lease_key, split_expiry,
 };
 use crate::lifetime::{end_of, load_lease};
+use crate::shares::Usage;
 use crate::{Fault, Rows, StateError, TableId, WriteTables};
 
 /// The history has old versions of these keys with an empty value, so that a secret which was destroyed is in
@@ -47,6 +48,13 @@ impl ItemMeta {
     /// How long the value lives.
     pub(crate) fn deadline(&self) -> Deadline {
         Deadline { expires_at_ms: self.expires_at_ms, lease_id: self.lease_id }
+    }
+
+    /// What the item counts for its owner, with its key and a row of so many bytes.
+    pub(crate) fn usage(&self, key: &[u8], row_bytes: usize) -> Usage {
+        // The numbers of an item grow with each write, and must not make a write of an equal value grow.
+        let value_bytes = row_bytes.saturating_sub(self.encoded_len());
+        Usage::of_key(key, value_bytes, self.deadline() != Deadline::NONE)
     }
 }
 
@@ -93,6 +101,7 @@ impl<T: WriteTables> Applier<'_, T> {
             mod_revision: revision,
             expires_at_ms: deadline.expires_at_ms,
             lease_id: deadline.lease_id,
+            owner: self.ledger.payer,
         };
         let mut is_attached = false;
         let mut history_bytes = 0;
@@ -101,7 +110,9 @@ impl<T: WriteTables> Applier<'_, T> {
             None => self.header.key_count += 1,
             Some(old) => {
                 let bytes = self.keep_in_history(key, &old)?;
+                self.refund(old.meta.owner, old.meta.usage(key, old.bytes))?;
                 if old.ended.is_none() {
+                    meta.owner = meta.owner.or(old.meta.owner);
                     meta.version = old.meta.version + 1;
                     meta.create_revision = old.meta.create_revision;
                     is_attached = meta.lease_id.is_some() && meta.lease_id == old.meta.lease_id;
@@ -117,6 +128,7 @@ impl<T: WriteTables> Applier<'_, T> {
         self.attach(key, &meta, is_attached)?;
         meta.encode_row(value, &mut self.row_scratch);
         self.tables.put_row(TableId::Live, key, &self.row_scratch)?;
+        self.charge(meta.owner, meta.usage(key, self.row_scratch.len()))?;
         if !is_noted {
             self.note(ChangeKind::Set, revision, history_bytes, key);
         }
@@ -145,6 +157,7 @@ impl<T: WriteTables> Applier<'_, T> {
         let bytes = self.keep_in_history(key, found)?;
         self.detach(key, &found.meta, false)?;
         self.tables.delete_row(TableId::Live, key)?;
+        self.refund(found.meta.owner, found.meta.usage(key, found.bytes))?;
         self.header.key_count = self.header.key_count.saturating_sub(1);
         Ok(bytes)
     }

@@ -18,6 +18,12 @@ pub const DATABASE_ROOM_PARTS: u64 = 5;
 pub const DATABASE_LOG_BYTES: u64 = 256 << 20;
 /// These are at most one of so many parts of a small disk.
 pub const DATABASE_LOG_PARTS: u64 = 10;
+/// Files leave one of so many parts of the room for the rows of teams.
+pub const ROW_ROOM_PARTS: u64 = 20;
+/// These are at most so many bytes: the default quota of etcd.
+pub const ROW_ROOM_BYTES: u64 = 2 << 30;
+/// Free bytes that one byte of further rows needs: for the row, the log, and a merge that writes it again.
+pub const ROW_DISK_FACTOR: u64 = 3;
 /// A team may add data until it has so many times what stays free for teams on a node: alone, four fifths.
 pub const NEW_SHARE_FACTOR: u64 = 4;
 /// The same for copies of its data.

@@ -22,7 +22,7 @@ use thiserror::Error;
 use crate::DiskUsage;
 use crate::limits::{
     COPY_SHARE_FACTOR, DATABASE_LOG_BYTES, DATABASE_LOG_PARTS, DATABASE_ROOM_PARTS,
-    NEW_SHARE_FACTOR, TEAM_RESERVE_PARTS,
+    NEW_SHARE_FACTOR, ROW_DISK_FACTOR, ROW_ROOM_BYTES, ROW_ROOM_PARTS, TEAM_RESERVE_PARTS,
 };
 
 /// Tells the team of a node that stores something; `None` for administrators and members.
@@ -75,8 +75,10 @@ pub struct ShareFull {
 #[derive(Debug, Default)]
 struct Sums {
     teams: BTreeMap<TeamId, u64>,
-    /// The bytes of all accounts.
+    /// The bytes of all accounts, and of the rows of teams.
     accounts: u64,
+    /// The bytes of these rows.
+    rows: u64,
     /// The part of all sums that is still being written, and so still seems free.
     pending: u64,
 }
@@ -139,11 +141,28 @@ impl Room {
     }
 
     /// The disk as files see it. They leave one and a half times the limit, since a database has its own rows
-    /// beside the data, and room for its log.
+    /// beside the data, room for its log, and the least room for the rows of teams.
     pub fn for_files(&self, disk: DiskUsage) -> DiskUsage {
         let log = DATABASE_LOG_BYTES.min(disk.total_bytes / DATABASE_LOG_PARTS);
-        let left = self.limit(disk, 0) / 2 * 3 + log;
+        let left = self.limit(disk, 0) / 2 * 3 + log + self.least_row_limit(disk);
         DiskUsage { available_bytes: disk.available_bytes.saturating_sub(left), ..disk }
+    }
+
+    fn least_row_limit(&self, disk: DiskUsage) -> u64 {
+        let room = disk.available_bytes.saturating_add(self.file_bytes()).min(disk.total_bytes);
+        if self.has_shares() { ROW_ROOM_BYTES.min(room / ROW_ROOM_PARTS) } else { 0 }
+    }
+
+    /// Notes the bytes of the rows that teams have in the database, and returns how many they may have. Rows
+    /// have a part of the room that files leave, and beyond it they take from the room of teams.
+    pub fn row_limit(&self, disk: DiskUsage, stored_bytes: u64) -> u64 {
+        let mut sums = lock(&self.0.sums);
+        sums.accounts = sums.accounts - sums.rows + stored_bytes;
+        sums.rows = stored_bytes;
+        drop(sums);
+        let blob_bytes = self.0.blob_bytes.load(Ordering::Relaxed);
+        let free = self.for_teams(self.for_files(disk).spare_bytes(), blob_bytes);
+        self.least_row_limit(disk).max(stored_bytes + free / ROW_DISK_FACTOR)
     }
 
     /// The part of `free` bytes that teams may use, if blobs have `blob_bytes`.
@@ -277,6 +296,26 @@ mod tests {
             let taken = DiskUsage { available_bytes: MIB, ..disk };
             assert!(room.limit(taken, 0) < MIB, "room that others have taken is not promised");
         }
+    }
+
+    #[test]
+    fn rows_have_room_beside_blobs_and_leave_the_reserve() {
+        let empty = DiskUsage { total_bytes: 20 * GIB, available_bytes: 20 * GIB };
+        let (room, mut disk, mut rows) = (Room::with_shares(PathBuf::new()), empty, 0);
+        room.ask_for(8 * GIB);
+        let jobs = room.limit(disk, 0);
+        while room.row_limit(disk, rows) > rows + MIB {
+            (rows, disk.available_bytes) = (rows + MIB, disk.available_bytes - MIB);
+        }
+        assert!(rows > 8 * GIB && room.for_files(disk).spare_bytes() > GIB / 2, "{rows}");
+        assert_eq!(room.limit(disk, 0), jobs);
+
+        (disk, rows) = (empty, 0);
+        room.row_limit(disk, rows);
+        let blobs = room.for_files(disk).spare_bytes();
+        room.blob_bytes().store(blobs, Ordering::Relaxed);
+        disk.available_bytes -= blobs;
+        assert_eq!(room.row_limit(disk, rows), GIB);
     }
 
     /// Grows an account by single MiB while it may. Its growth stays pending, so the disk stays the same.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{BoxFuture, Caller, Confirmation, Guard, Origin, RequestTimes, Work};
 use crate::codec::DecodeError;
+use crate::team::{self, TeamName};
 use crate::{ApiError, ErrorCode, Number, Request, RequestFrame, Response};
 
 /// Carries out one request and encodes the response.
@@ -91,7 +92,8 @@ impl Routes {
                         let change = guard.token_change(origin, &frame);
                         (Waiter { guard, origin, frame, request }, change)
                     });
-                    Box::pin(async move {
+                    let team = caller.team.as_deref().map(TeamName::new);
+                    let answer = Box::pin(async move {
                         let confirmed = match confirmation {
                             Some(confirmation) => confirmation.await,
                             None => Ok(()),
@@ -106,13 +108,22 @@ impl Routes {
                         };
                         times.add(work, clock.now().since(begun));
                         respond(result)
-                    })
+                    });
+                    for_team(team, answer)
                 }
             }
         };
         self.all.push(Route { number: R::NUMBER, counts, run: Box::new(run) });
         self
     }
+}
+
+/// Has the rows that a handler writes count for its caller's team.
+fn for_team(
+    team: Option<TeamName>,
+    answer: BoxFuture<'static, Bytes>,
+) -> BoxFuture<'static, Bytes> {
+    if team.is_some() { Box::pin(team::scope(team, answer)) } else { answer }
 }
 
 /// A request with a token that waits for something. The token may end meanwhile.

@@ -104,7 +104,14 @@ fn the_frame_of_a_request_is_pinned() {
     .concat();
     assert_eq!(frame, expected);
     let (number, body) = (Ping::NUMBER, Bytes::new());
-    let read = RequestFrame { request_id, is_passed_on: false, token: Some(token), number, body };
+    let read = RequestFrame {
+        request_id,
+        is_passed_on: false,
+        team: None,
+        token: Some(token),
+        number,
+        body,
+    };
     assert_eq!(RequestFrame::decode(frame.clone()).as_ref(), Ok(&read));
     assert_eq!(read.encode(), frame);
     let passed_on = RequestFrame::passed_on(&Ping {}, request_id);
@@ -116,6 +123,11 @@ fn the_frame_of_a_request_is_pinned() {
     assert_eq!(without_id, [1, 3, 0, 0x00, 0x19][..]);
     let read = RequestFrame::decode(without_id.clone()).unwrap();
     assert!(read.is_passed_on && read.encode() == without_id);
+    let mut of_team = RequestFrame { team: Some(aspen_api::team::TeamName::new("a")), ..read };
+    assert_eq!(of_team.encode(), [1, 7, 1, b'a', 0, 0x00, 0x19][..]);
+    assert_eq!(RequestFrame::decode(of_team.encode()).as_ref(), Ok(&of_team));
+    of_team.is_passed_on = false;
+    assert!(RequestFrame::decode(of_team.encode()).is_err(), "a client cannot name a team");
 }
 
 #[test]

@@ -240,6 +240,7 @@ fn what_is_not_served_is_unsupported_and_says_what_would_serve_it() {
         let frame = RequestFrame {
             request_id: RequestId::NONE,
             is_passed_on: false,
+            team: None,
             token: None,
             number,
             body,

@@ -58,8 +58,15 @@ impl Sample {
     /// The request's frame, without id and token.
     pub(crate) fn frame(&self) -> Bytes {
         let (number, body) = (self.number, self.request.clone());
-        RequestFrame { request_id: RequestId::NONE, is_passed_on: false, token: None, number, body }
-            .encode()
+        RequestFrame {
+            request_id: RequestId::NONE,
+            is_passed_on: false,
+            team: None,
+            token: None,
+            number,
+            body,
+        }
+        .encode()
     }
 
     /// The frame of the response with the reply.

@@ -203,3 +203,34 @@ fn logs_use_the_share_of_their_team_and_give_it_back() {
         (run(&shop, "log append b", &events).code == 0).then_some(())
     });
 }
+
+#[test]
+#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+fn a_team_that_fills_its_share_of_the_store_leaves_room_for_others() {
+    let folder = TempDir::new().unwrap();
+    let disk = SmallDisk::mount(folder.path().join("1"));
+    disk.grow(240);
+    let flags = [&TIMING[..], &["--enable-token-auth"]].concat();
+    let node = Node::start(&disk.0, &flags).unwrap_or_else(|(_, log)| panic!("{log}"));
+    let cli = Cli::of(&node);
+    let [shop, other] = ["shop", "other"].map(|team| token(&node, team, &["full:"]));
+    let run = |token: &str, args: &[&str], input: &[u8]| {
+        cli.run_with(&[&["--token", token], args].concat(), input)
+    };
+    let set = |token: &str, at: usize| {
+        run(token, &["kv", "set", &format!("a/{at}"), "--file", "-"], &noise(at, 500 << 10))
+    };
+    let refused = (1..).map(|at| set(&shop, at)).find(|ran| ran.code != 0).unwrap();
+    let sentence = "the team \"shop\" has used its share of the store";
+    assert!(refused.stderr.contains(sentence), "{}", refused.stderr);
+    let item = "x".repeat(100_000);
+    let enqueue = |token: &str| run(token, &["queue", "enqueue", "q", &item], b"");
+    let refused = (1..).map(|_| enqueue(&shop)).find(|ran| ran.code != 0).unwrap();
+    assert!(refused.stderr.contains(sentence), "{}", refused.stderr);
+
+    assert_eq!([set(&other, 0).code, enqueue(&other).code], [0, 0]);
+    assert_eq!(run(&other, &["blob", "put", "-", "--name", "f"], &noise(0, 1 << 20)).code, 0);
+    cli.json(&["job", "submit", "t"]).json();
+    assert_eq!(run(&shop, &["kv", "delete", "a/1", "--prefix", "--yes"], b"").code, 0);
+    assert_eq!(set(&shop, 1).code, 0);
+}

@@ -169,7 +169,7 @@ impl RaftClient {
             let bytes = call.await.map_err(CallError::Transport)?;
             let frame = RaftReplyFrame::from_bytes(bytes).map_err(|_| CallError::Malformed)?;
             peers.agreed.observe(target, sent_at, UnixMillis(frame.wall_ms));
-            peers.note_report(target, frame.top_level, frame.has_room);
+            peers.note_report(target, frame.top_level, frame.has_room, frame.row_limit);
             peers.hear_log_time(frame.log_time, false);
             let RaftReply::Refused { reason } = frame.reply else { return Ok(frame.reply) };
             let complaint = match reason {

@@ -208,6 +208,8 @@ pub(crate) struct RaftReplyFrame {
     pub log_time: TimeReport,
     /// Whether the sender's disk has room for more data.
     pub has_room: bool,
+    /// Bytes of rows that teams may have on the sender's disk.
+    pub row_limit: u64,
     pub reply: RaftReply,
 }
 
@@ -252,6 +254,7 @@ impl Wire for RaftReplyFrame {
         self.top_level.put(out);
         self.log_time.put(out);
         self.has_room.put(out);
+        put_varint(self.row_limit, out);
         self.reply.put(out);
     }
 
@@ -262,12 +265,13 @@ impl Wire for RaftReplyFrame {
             top_level: Level::take(input)?,
             log_time: TimeReport::take(input)?,
             has_room: bool::take(input)?,
+            row_limit: input.varint()?,
             reply: RaftReply::take(input)?,
         })
     }
 
     fn size_hint(&self) -> usize {
-        28 + self.reply.size_hint()
+        38 + self.reply.size_hint()
     }
 }
 
@@ -389,24 +393,24 @@ mod tests {
     #[test]
     fn reply_bytes_are_pinned_and_round_trip() {
         let replies = [
-            ("01e8070204020101", RaftReply::Appended {}),
-            ("01e8070204020102010104", RaftReply::AppendedUpTo { last: Some(id(1, 4)) }),
-            ("01e8070204020103", RaftReply::Conflict {}),
-            ("01e8070204020104020301", RaftReply::HigherVote { vote: vote() }),
+            ("01e807020402010501", RaftReply::Appended {}),
+            ("01e807020402010502010104", RaftReply::AppendedUpTo { last: Some(id(1, 4)) }),
+            ("01e807020402010503", RaftReply::Conflict {}),
+            ("01e807020402010504020301", RaftReply::HigherVote { vote: vote() }),
             (
-                "01e80702040201050203010100",
+                "01e8070204020105050203010100",
                 RaftReply::Vote { vote: vote(), is_granted: true, last: None },
             ),
-            ("01e8070204020106ac02", RaftReply::SnapshotAt { offset: 300 }),
-            ("01e8070204020107020301", RaftReply::Installed { vote: vote() }),
-            ("01e8070204020108", RaftReply::Transferred {}),
-            ("01e807020402010902", RaftReply::Refused { reason: Refusal::TooEarly }),
+            ("01e807020402010506ac02", RaftReply::SnapshotAt { offset: 300 }),
+            ("01e807020402010507020301", RaftReply::Installed { vote: vote() }),
+            ("01e807020402010508", RaftReply::Transferred {}),
+            ("01e80702040201050902", RaftReply::Refused { reason: Refusal::TooEarly }),
             (
-                "01e807020402010a0100",
+                "01e80702040201050a0100",
                 RaftReply::Greeted { greeting: Greeting::Welcome, other: None },
             ),
             (
-                "01e807020402010a0401 0509 # 01 047f00000101 00 00",
+                "01e80702040201050a0401 0509 # 01 047f00000101 00 00",
                 RaftReply::Greeted { greeting: Greeting::Copied, other: Some(start()) },
             ),
         ];
@@ -416,6 +420,7 @@ mod tests {
                 top_level: Level(2),
                 log_time: LOG_TIME,
                 has_room: true,
+                row_limit: 5,
                 reply,
             };
             let bytes = frame.to_bytes();

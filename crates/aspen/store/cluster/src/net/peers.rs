@@ -30,6 +30,8 @@ struct Report {
     top_level: Level,
     /// Whether its disk has room for more data.
     has_room: bool,
+    /// Bytes of rows that teams may have on its disk.
+    row_limit: u64,
     at: Instant,
 }
 
@@ -99,8 +101,8 @@ impl Peers {
     }
 
     /// Takes in what a member says of itself, this node included.
-    pub(crate) fn note_report(&self, peer: u64, top_level: Level, has_room: bool) {
-        let report = Report { top_level, has_room, at: self.clock.now() };
+    pub(crate) fn note_report(&self, peer: u64, top_level: Level, has_room: bool, row_limit: u64) {
+        let report = Report { top_level, has_room, row_limit, at: self.clock.now() };
         let before = lock(&self.reports).insert(peer, report);
         let is_known = |known: Report| {
             known.top_level == top_level && report.at.since(known.at) < REPORT_COUNTS
@@ -130,6 +132,11 @@ impl Peers {
     /// Whether the disk of `peer` has room for more data, if it said so lately.
     pub(crate) fn has_room(&self, peer: u64) -> Option<bool> {
         self.report_of(peer).map(|report| report.has_room)
+    }
+
+    /// Bytes of rows that teams may have on the disk of `peer`, if it said so lately.
+    pub(crate) fn row_limit(&self, peer: u64) -> Option<u64> {
+        self.report_of(peer).map(|report| report.row_limit)
     }
 
     /// Forgets what those said that are no longer members: another node may get the number.
@@ -183,16 +190,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_level_counts_for_a_while_and_is_told_of_when_it_changes() {
         let peers = peers();
-        peers.note_report(2, Level(1), true);
+        peers.note_report(2, Level(1), true, 0);
         assert_eq!((peers.top_level_of(2), peers.top_level_of(3)), (Some(Level(1)), None));
         assert!(peers.level_changed().now_or_never().is_some());
-        peers.note_report(2, Level(1), true);
+        peers.note_report(2, Level(1), true, 0);
         assert!(peers.level_changed().now_or_never().is_none());
-        peers.note_report(2, Level(2), true);
+        peers.note_report(2, Level(2), true, 0);
         assert!(peers.level_changed().now_or_never().is_some());
         tokio::time::advance(REPORT_COUNTS).await;
         assert_eq!(peers.top_level_of(2), None, "it may be another version by now");
-        peers.note_report(2, Level(2), true);
+        peers.note_report(2, Level(2), true, 0);
         assert!(peers.level_changed().now_or_never().is_some());
         peers.keep_reports(|peer| peer != 2);
         assert_eq!(peers.top_level_of(2), None);

@@ -88,7 +88,8 @@ impl RaftService {
         let log_time = self.peers.log_time().tell(clock.now());
         let (wall_ms, top_level) = (clock.wall().0, self.top_level);
         let has_room = self.condition.rooms.get().own == DiskSpace::Ample;
-        RaftReplyFrame { wall_ms, top_level, log_time, has_room, reply }.to_bytes()
+        let row_limit = self.condition.row_limits.get().own;
+        RaftReplyFrame { wall_ms, top_level, log_time, has_room, row_limit, reply }.to_bytes()
     }
 
     async fn hear(&self, frame: RaftRequestFrame, from: EntityId) -> Result<RaftReply, Refusal> {

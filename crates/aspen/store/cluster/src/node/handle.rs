@@ -162,6 +162,11 @@ impl ClusterNode {
         self.0.consensus.store.view()
     }
 
+    /// How the store and the files of teams divide the data disk.
+    pub fn room(&self) -> &net_disk::Room {
+        &self.0.consensus.config.room
+    }
+
     /// The replicated store, for services of this process.
     pub fn store(&self) -> NodeStore {
         Store(Forwarding(self.0.replica.clone()))
@@ -329,6 +334,7 @@ impl Guard for ClusterNode {
         }
         let Permit { reach, rights, tokens, sponsors, team } = permit;
         let is_service = call.is_service(frame)?;
+        let team = team.or(frame.team.as_ref().filter(|_| is_service).map(ToString::to_string));
         let request_id = call.request_id(frame, is_service);
         let token = token.cloned().map(ShownToken);
         let caller = Caller { origin, request_id, reach, rights, team, is_service, token };

@@ -64,7 +64,7 @@ impl ReplicatedState for Replica {
         id: Option<RequestId>,
         reach: Option<KeySet>,
     ) -> Result<Reply, ApiError> {
-        self.proposer.commit_within(command, id, reach).await
+        self.proposer.commit_within(command, id, reach, aspen_api::team::current()).await
     }
 
     async fn query<Q: Query>(&self, at: Consistency, query: Q) -> Result<Q::Reply, ApiError> {

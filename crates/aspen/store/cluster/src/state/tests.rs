@@ -290,7 +290,14 @@ fn a_power_failure_at_any_moment_leaves_the_state_before_or_the_one_after() {
 fn entry(index: u64, value: Vec<u8>) -> RaftEntry {
     let set = WriteOperation::set("k".parse().unwrap(), value);
     let command = Command::Transact { request: Transact::always([set]) };
-    let proposal = Proposal { wall: None, log_time_ms: 0, request_id: None, reach: None, command };
+    let proposal = Proposal {
+        wall: None,
+        log_time_ms: 0,
+        request_id: None,
+        reach: None,
+        share: None,
+        command,
+    };
     let payload = EntryPayload::Normal(Proposed(proposal.encode()));
     openraft::impls::Entry::new(log_id(EntryId { term: 1, index }), payload)
 }

@@ -55,7 +55,14 @@ fn large_entry(index: u64, bytes: usize) -> RaftEntry {
     let key = format!("k{index}").parse().unwrap();
     let command =
         Command::Transact { request: Transact::always([WriteOperation::set(key, vec![0; bytes])]) };
-    let proposal = Proposal { wall: None, log_time_ms: 0, request_id: None, reach: None, command };
+    let proposal = Proposal {
+        wall: None,
+        log_time_ms: 0,
+        request_id: None,
+        reach: None,
+        share: None,
+        command,
+    };
     let payload = EntryPayload::Normal(Proposed(proposal.encode()));
     openraft::impls::Entry::new(log_id(EntryId { term: 1, index }), payload)
 }

@@ -154,16 +154,28 @@ fn the_number_of_clients_is_bounded_and_the_most_silent_one_goes_first() {
         let client = ClientId(u128::from(n).to_be_bytes());
         let request_id = Some(RequestId { client, counter: 1, since: Revision(n) });
         let log_time_ms = n / 1_000;
-        let proposal =
-            Proposal { wall: None, log_time_ms, request_id, reach: None, command: set("v") };
+        let proposal = Proposal {
+            wall: None,
+            log_time_ms,
+            request_id,
+            reach: None,
+            share: None,
+            command: set("v"),
+        };
         applier.apply(Revision(n + 1), &proposal).unwrap();
     }
     assert_eq!(applier.header().client_count, MAX_DEDUP_CLIENTS);
     let mut ask = |n: u64, since, revision| {
         let client = ClientId(u128::from(n).to_be_bytes());
         let request_id = Some(RequestId { client, counter: 1, since: Revision(since) });
-        let proposal =
-            Proposal { wall: None, log_time_ms: 0, request_id, reach: None, command: set("w") };
+        let proposal = Proposal {
+            wall: None,
+            log_time_ms: 0,
+            request_id,
+            reach: None,
+            share: None,
+            command: set("w"),
+        };
         applier.apply(Revision(revision), &proposal).unwrap()
     };
     let newest = MAX_DEDUP_CLIENTS + 2;

@@ -151,16 +151,21 @@ fn proposals_are_pinned() {
         log_time_ms: 1,
         request_id: Some(request_id),
         reach: None,
+        share: None,
         command: command.clone(),
     };
     let unnamed = Proposal { request_id: None, log_time_ms: 1_000, ..named.clone() };
     let reach = Some(KeySet::under(["a".parse().unwrap()]));
     let restricted = Proposal { reach, ..named.clone() };
+    let share =
+        Some(aspen_kv::Share { team: aspen_api::team::TeamName::new("a"), limit_bytes: 300 });
+    let of_team = Proposal { share, ..unnamed.clone() };
     let pinned = "01 01 01 01 cccccccccccccccccccccccccccccccc ac02 c801 05ac02
          01 01 e807 00 05ac02
-         01 01 01 03 cccccccccccccccccccccccccccccccc ac02 c801 01 0161 01 0162 05ac02";
+         01 01 01 03 cccccccccccccccccccccccccccccccc ac02 c801 01 0161 01 0162 05ac02
+         01 01 e807 08 0161 ac02 05ac02";
     let pinned: String = pinned.split_whitespace().collect();
-    let all = [named, unnamed, restricted];
+    let all = [named, unnamed, restricted, of_team];
     assert_eq!(all.iter().map(|proposal| hex(&proposal.encode())).collect::<String>(), pinned);
     for proposal in all {
         assert_eq!(Proposal::decode(proposal.encode(), Level::FIRST), Ok(proposal));
@@ -174,6 +179,7 @@ fn a_proposal_of_a_higher_level_is_told_from_a_damaged_one() {
         log_time_ms: 1,
         request_id: None,
         reach: None,
+        share: None,
         command: Command::Step { level: Level(7) },
     };
     let (top, bytes) = (Level(6), step.encode());

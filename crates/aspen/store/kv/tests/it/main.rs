@@ -14,4 +14,5 @@ mod model;
 mod operations;
 mod quick;
 mod reach;
+mod shares;
 mod store;

@@ -12,8 +12,14 @@ use aspen_kv::{
 use crate::store::{Store, key, put, write};
 
 fn cost(store: &Store, command: Command, request_id: Option<RequestId>) -> Option<usize> {
-    let proposal =
-        Proposal { wall: None, log_time_ms: store.now_ms, request_id, reach: None, command };
+    let proposal = Proposal {
+        wall: None,
+        log_time_ms: store.now_ms,
+        request_id,
+        reach: None,
+        share: None,
+        command,
+    };
     quick_cost(&store.tables, &store.header(), &proposal)
 }
 

@@ -38,6 +38,10 @@ pub(crate) struct Store {
     pub(crate) tables: MemoryTables,
     pub(crate) revision: u64,
     pub(crate) now_ms: u64,
+    /// The team of the next entries.
+    pub(crate) share: Option<aspen_kv::Share>,
+    /// Whether a test has changed rows by hand, so that the invariants do not hold.
+    pub(crate) is_unchecked: bool,
 }
 
 impl Store {
@@ -61,8 +65,14 @@ impl Store {
         reach: Option<KeySet>,
     ) -> Reply {
         self.revision += 1;
-        let proposal =
-            Proposal { wall: None, log_time_ms: self.now_ms, request_id, reach, command };
+        let proposal = Proposal {
+            wall: None,
+            log_time_ms: self.now_ms,
+            request_id,
+            reach,
+            share: self.share.clone(),
+            command,
+        };
         // As a replica would see it.
         let proposal = Proposal::decode(proposal.encode(), Level::TOP).unwrap();
         let mut applier = Applier::open(&mut self.tables).unwrap();
@@ -70,7 +80,9 @@ impl Store {
         applier.finish().unwrap();
         // A walk over everything, so only now and then once there is more.
         let header = load_header(&self.tables).unwrap();
-        if header.key_count + header.history_count < 100 || self.revision.is_multiple_of(64) {
+        let is_due =
+            header.key_count + header.history_count < 100 || self.revision.is_multiple_of(64);
+        if is_due && !self.is_unchecked {
             check_invariants(&self.tables).unwrap();
         }
         reply

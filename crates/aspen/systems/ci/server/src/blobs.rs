@@ -6,6 +6,7 @@ use std::pin::pin;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
 use aspen_ci::{Archive, RunSummary};
+use aspen_forge::RepoName;
 use aspen_forge_server::ApiResult;
 use aspen_jobs::shell::PackedBlob;
 use bytes::{Buf, Bytes};
@@ -29,9 +30,9 @@ fn blob_error(error: impl Into<BlobsError>) -> ApiError {
     }
 }
 
-/// The team that the jobs and the blobs of a run count for. One token may create many repositories of a group.
-pub(crate) fn team_of(run: &RunSummary) -> String {
-    format!("pipelines of {}", run.repo.as_str().split('/').next().unwrap_or_default())
+/// The team that the rows, jobs and blobs of runs count for. One token may create many repositories of a group.
+pub(crate) fn team_of(repo: &RepoName) -> String {
+    format!("pipelines of {}", repo.as_str().split('/').next().unwrap_or_default())
 }
 
 /// Hands pieces to the thread that cuts a blob. An empty piece is the end; a closed channel is an error.
@@ -53,7 +54,7 @@ impl Read for Pipe {
 
 impl Pipelines {
     fn row_blobs(&self, run: &RunSummary) -> RowBlobs {
-        RowBlobs::of_site(&self.site).for_team(Some(&team_of(run)))
+        RowBlobs::of_site(&self.site).for_team(Some(&team_of(&run.repo)))
     }
 
     pub(crate) async fn store(

@@ -1,5 +1,6 @@
 //! Creates a run, and removes the oldest runs of its repository.
 
+use aspen_api::team::{TeamName, scope};
 use aspen_api::{RequestId, Revision};
 use aspen_ci::limits::MAX_RUN_NOTE_BYTES;
 use aspen_ci::{DEFAULT_NAME, JobState, Run, RunStatus, RunSummary, Trigger, cut};
@@ -158,7 +159,8 @@ impl Pipelines {
             self.ensure_tip(new).await.map(|()| number)
         };
         let request = if let Once::Request(request) = once { request } else { None };
-        self.site.update(request, create).await
+        let team = TeamName::new(&crate::blobs::team_of(name));
+        scope(Some(team), Box::pin(self.site.update(request, create))).await
     }
 
     /// Deletes finished runs that are no longer among the newest once a run is created.

@@ -163,7 +163,7 @@ impl Driver {
             start: Start::After {
                 delay_ms: if rows.internals.stop.is_some() { NEVER_MS } else { 0 },
             },
-            team: Some(aspen_jobs::Team::Named { name: crate::blobs::team_of(run) }),
+            team: Some(aspen_jobs::Team::Named { name: crate::blobs::team_of(&run.repo) }),
             idempotency_key: Some(format!("ci/{}/{}/{index}", rows.id.repo, rows.id.number)),
             ..NewJob::new(
                 pool.unwrap_or_else(JobType::shell),

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use aspen_api::LogTime;
 use aspen_api::service::Member;
+use aspen_api::team::{self, TeamName};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, RequestId};
 use net_types::lock;
 use tokio::runtime::Handle;
@@ -37,6 +38,8 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) struct Asked<M: Machine> {
     pub(crate) operation: M::Operation,
     pub(crate) id: Option<RequestId>,
+    /// The team of its caller.
+    pub(crate) team: Option<TeamName>,
     /// Whether it is known that the request was not carried out before the state was loaded.
     pub(crate) is_checked: bool,
     /// The log time until which it waits.
@@ -76,7 +79,10 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
         let key = object_key(&M::TABLE, name)?;
         let until_ms = self.member.log_time().plus_ms(wait_ms);
         let (reply, answer) = oneshot::channel();
-        self.submit(key, Asked { operation, id, is_checked: false, until_ms, reply })?;
+        self.submit(
+            key,
+            Asked { operation, id, team: team::current(), is_checked: false, until_ms, reply },
+        )?;
         answer.await.unwrap_or_else(|_| {
             Err(ApiError::new(ErrorCode::Timeout, "the node stopped before it had an answer"))
         })

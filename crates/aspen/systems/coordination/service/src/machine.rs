@@ -88,6 +88,11 @@ pub(crate) trait Machine: Default + Send + Sync + 'static {
         true
     }
 
+    /// Whether an operation stores data of its caller, so that the caller's team must pay for the transaction.
+    fn adds_data(_operation: &Self::Operation) -> bool {
+        false
+    }
+
     /// The answer to an operation that does not wait any longer.
     fn refuse(&self, operation: &Self::Operation, now_ms: LogTime) -> Self::Reply;
 

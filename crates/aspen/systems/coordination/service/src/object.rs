@@ -1,6 +1,7 @@
 //! One object in use: its state, and the operations that wait for it.
 
 mod load;
+mod payer;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,10 +13,12 @@ use aspen_api::kv::{
     Compare, CompareTarget, Consistency, Lifetime, Relation, Transact, TransactionOperation,
     WriteOperation,
 };
+use aspen_api::team;
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
 use bytes::Bytes;
 use net_types::lock;
 
+use self::payer::{FullShare, Payer};
 use crate::executor::{Asked, Executor};
 use crate::leader_mark::LeaderMark;
 use crate::limits::{
@@ -53,6 +56,10 @@ pub(crate) struct Object<S, M: Machine> {
     looked_ms: LogTime,
     /// Whether the last transaction had no room for all that could be carried out.
     has_more: bool,
+    /// Who pays for the last transaction.
+    payer: Payer,
+    /// The last refusal of a team's data.
+    full_share: Option<FullShare>,
 }
 
 /// Where an answer comes from.
@@ -100,7 +107,16 @@ impl<M: Machine> Outcome<M> {
 impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     pub(crate) fn new(executor: Arc<Executor<S, M>>, key: Key) -> Self {
         let (waiting, looked_ms, has_more) = (VecDeque::new(), LogTime(0), false);
-        Self { executor, key, loaded: None, waiting, looked_ms, has_more }
+        Self {
+            executor,
+            key,
+            loaded: None,
+            waiting,
+            looked_ms,
+            has_more,
+            payer: Payer::default(),
+            full_share: None,
+        }
     }
 
     /// Adds an operation. A repeated operation replaces its first copy.
@@ -132,6 +148,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     /// Carries out what can be carried out now.
     pub(crate) async fn turn(&mut self) {
         self.waiting.retain(|asked| !asked.reply.is_closed());
+        self.refuse_full_share();
         if self.waiting.is_empty() {
             return;
         }
@@ -152,7 +169,10 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
                 Ok(false) => self.loaded = None,
                 Err(error) => {
                     self.loaded = None;
-                    return self.fail(&error);
+                    return match error.code {
+                        ErrorCode::DiskFull => self.fail_payer(error),
+                        _ => self.fail(&error),
+                    };
                 }
             }
         }
@@ -161,16 +181,13 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     }
 
     fn fail(&mut self, error: &ApiError) {
-        for asked in self.waiting.drain(..) {
-            // Its caller may be gone.
-            let _ = asked.reply.send(Err(error.clone()));
-        }
+        self.fail_if(error, |_| true);
     }
 
     /// Applies operations and stores the result; `false` if the state had changed meanwhile.
     async fn attempt(&mut self, consistency: Consistency) -> Result<bool, ApiError> {
         let now_ms = self.executor.member.log_time();
-        self.looked_ms = now_ms;
+        (self.looked_ms, self.payer) = (now_ms, Payer::default());
         let mut loaded = match self.loaded.take() {
             Some(loaded) => loaded,
             None => {
@@ -225,7 +242,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             return Ok(None);
         }
         transaction.compares.insert(0, LeaderMark::compare(claimed)?);
-        let result = store.transact(transaction).await?;
+        let result = team::scope(self.payer.team(), Box::pin(store.transact(transaction))).await?;
         if result.failed_compare == Some(0) {
             own.lose(claimed).await;
         }
@@ -251,11 +268,12 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
     fn apply(&mut self, machine: &mut M, now_ms: LogTime) -> Outcome<M> {
         let (answers, rows) = (Vec::new(), Vec::new());
         let mut outcome = Outcome { answers, rows, new_bytes: 0, freed_bytes: 0 };
-        let mut is_done = vec![false; self.waiting.len()];
+        let (mut is_done, mut is_closed) = (vec![false; self.waiting.len()], false);
         loop {
             let (mut is_behind, done_before) = (false, outcome.answers.len());
             for (at, asked_for) in self.waiting.iter().enumerate() {
-                if is_done[at] || !outcome.has_room() {
+                is_closed |= !is_done[at] && !self.payer.covers(asked_for);
+                if is_done[at] || is_closed || !outcome.has_room() {
                     continue;
                 }
                 let known = asked_for.id.map(asked);
@@ -265,6 +283,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
                 match known.or_else(|| machine.apply(&asked_for.operation, moment)) {
                     Some(answer) => {
                         is_done[at] = true;
+                        self.payer.add(asked_for);
                         outcome.answers.push((at, answer, source));
                         outcome.add(machine.take_changes(), self.key.as_bytes().len());
                     }
@@ -277,12 +296,12 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
             }
         }
         for (at, asked) in self.waiting.iter().enumerate() {
-            if !is_done[at] && asked.until_ms <= now_ms && outcome.has_room() {
+            if !is_done[at] && asked.until_ms <= now_ms && !is_closed && outcome.has_room() {
                 let answer = machine.refuse(&asked.operation, now_ms);
                 outcome.answers.push((at, answer, Source::Refused));
             }
         }
-        self.has_more = !outcome.has_room();
+        self.has_more = is_closed || !outcome.has_room();
         outcome
     }
 

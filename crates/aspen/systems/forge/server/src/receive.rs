@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_api::team::{TeamName, scope};
 use aspen_forge::{Oid, RepoName, Role};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -183,9 +184,9 @@ pub(crate) async fn receive(
         let _turn = turn;
         let report = match spooled {
             Ok((id, objects)) => {
-                Push { forge, repo, id, actor, team, is_admin, pages, is_atomic }
-                    .run(&commands, &options, objects)
-                    .await
+                let payer = team.as_deref().map(TeamName::new);
+                let push = Push { forge, repo, id, actor, team, is_admin, pages, is_atomic };
+                scope(payer, Box::pin(push.run(&commands, &options, objects))).await
             }
             Err(error) => Report::refusal(commands.len(), &error),
         };

@@ -45,6 +45,11 @@ impl Objects {
         Transfer { all: self.transfers.clone(), client: request.extensions.get().cloned() }
     }
 
+    /// The rows for storing, within the share of the request's key.
+    fn catalog_of<T>(&self, request: &Request<T>) -> Catalog {
+        Catalog(self.catalog.0.for_team(access::team(request)), self.catalog.1.clone())
+    }
+
     /// The blobs for storing, within the share of the request's key.
     async fn storing<T: Sync>(&self, request: &Request<T>) -> Blobs {
         self.gate.with_room().await.for_team(access::team(request))
@@ -85,12 +90,13 @@ impl S3 for Objects {
         &self,
         request: Request<CreateBucketInput>,
     ) -> S3Reply<CreateBucketOutput> {
+        let catalog = self.catalog_of(&request);
         let CreateBucketInput { bucket, create_bucket_configuration: asked, .. } = request.input;
         if asked.is_some_and(|asked| asked.bucket.is_some() || asked.location.is_some()) {
             return Err(s3_error!(NotImplemented, "directory buckets are not supported"));
         }
         let row = BucketRow { created_ms: self.catalog.now_ms() };
-        match self.catalog.create_bucket(&bucket, &row).await? {
+        match catalog.create_bucket(&bucket, &row).await? {
             true => answer(CreateBucketOutput { location: Some(format!("/{bucket}")) }),
             false => Err(s3_error!(BucketAlreadyOwnedByYou, "{bucket} exists")),
         }
@@ -146,9 +152,9 @@ impl S3 for Objects {
     }
 
     async fn put_object(&self, request: Request<PutObjectInput>) -> S3Reply<PutObjectOutput> {
-        let blobs = self.storing(&request).await;
+        let (catalog, blobs) = (self.catalog_of(&request), self.storing(&request).await);
         let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
-        answer(objects::put(&self.catalog, &blobs, request.input, trailers, transfer).await?)
+        answer(objects::put(&catalog, &blobs, request.input, trailers, transfer).await?)
     }
 
     async fn get_object(&self, request: Request<GetObjectInput>) -> S3Reply<GetObjectOutput> {
@@ -172,7 +178,7 @@ impl S3 for Objects {
     }
 
     async fn copy_object(&self, request: Request<CopyObjectInput>) -> S3Reply<CopyObjectOutput> {
-        answer(objects::copy(&self.catalog, request.input).await?)
+        answer(objects::copy(&self.catalog_of(&request), request.input).await?)
     }
 
     async fn delete_object(
@@ -232,13 +238,13 @@ impl S3 for Objects {
         &self,
         request: Request<CreateMultipartUploadInput>,
     ) -> S3Reply<CreateMultipartUploadOutput> {
-        answer(uploads::create(&self.catalog, request.input).await?)
+        answer(uploads::create(&self.catalog_of(&request), request.input).await?)
     }
 
     async fn upload_part(&self, request: Request<UploadPartInput>) -> S3Reply<UploadPartOutput> {
-        let blobs = self.storing(&request).await;
+        let (catalog, blobs) = (self.catalog_of(&request), self.storing(&request).await);
         let (transfer, trailers) = (self.transfer(&request), request.trailing_headers);
-        answer(uploads::put_part(&self.catalog, &blobs, request.input, trailers, transfer).await?)
+        answer(uploads::put_part(&catalog, &blobs, request.input, trailers, transfer).await?)
     }
 
     async fn upload_part_copy(
@@ -246,7 +252,9 @@ impl S3 for Objects {
         request: Request<UploadPartCopyInput>,
     ) -> S3Reply<UploadPartCopyOutput> {
         let (transfer, blobs) = (self.transfer(&request), self.storing(&request).await);
-        answer(uploads::copy_part(&self.catalog, &blobs, request.input, transfer).await?)
+        answer(
+            uploads::copy_part(&self.catalog_of(&request), &blobs, request.input, transfer).await?,
+        )
     }
 
     async fn complete_multipart_upload(
@@ -254,7 +262,7 @@ impl S3 for Objects {
         request: Request<CompleteMultipartUploadInput>,
     ) -> S3Reply<CompleteMultipartUploadOutput> {
         let blobs = self.storing(&request).await;
-        answer(uploads::complete(self.catalog.clone(), blobs, request.input).await?)
+        answer(uploads::complete(self.catalog_of(&request), blobs, request.input).await?)
     }
 
     async fn abort_multipart_upload(

@@ -14,6 +14,7 @@ mod wrapping;
 
 use std::sync::{Arc, OnceLock};
 
+use aspen_api::team::{self, TeamName};
 use aspen_api::{Lineage, SecretText, UnixMillis};
 use aspen_part::TokenCheck;
 use serde_json::Value;
@@ -28,7 +29,7 @@ use crate::reply::{Outcome, reply};
 use crate::revocation::REVOKED_TOKENS;
 use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
-use crate::token::TOKENS;
+use crate::token::{DEFAULT, ROOT, TOKENS};
 use crate::trail::AuditTrail;
 use crate::unsealer::SEAL;
 use crate::{
@@ -67,6 +68,8 @@ pub(crate) struct Task<'c> {
     guard: &'c Arc<CallGuard>,
     /// The lineage of the credentials that the call creates, once the caller is known.
     lineage: OnceLock<Lineage>,
+    /// The team whose share of the store the call uses, once the caller is known. Root has none.
+    team: OnceLock<Option<TeamName>>,
     pub(crate) now_ms: u64,
 }
 
@@ -99,6 +102,18 @@ impl<'c> Task<'c> {
     /// The lineage of a credential that the call creates.
     fn lineage(&self) -> Result<Lineage, Failure> {
         self.lineage.get().cloned().ok_or_else(|| internal("a credential has no creator"))
+    }
+
+    /// Notes the policies of the caller. Tokens can create tokens, so a team is a policy and not a token.
+    fn set_team(&self, policies: &[String]) {
+        let own = policies.iter().map(String::as_str).find(|name| *name != DEFAULT);
+        let team = || TeamName::new(&format!("of the policy {}", own.unwrap_or(DEFAULT)));
+        self.team.get_or_init(|| policies.iter().all(|name| name != ROOT).then(team));
+    }
+
+    /// Runs work within the share of the caller's team.
+    fn in_share<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
+        team::scope(self.team.get().cloned().flatten(), Box::pin(work))
     }
 
     /// The call as the engine of a mount sees it.
@@ -136,13 +151,19 @@ impl System {
         });
         // Before the call, which may create something.
         call.wrap_seconds.map_or(Ok(()), wrapping::check_wrap_time)?;
-        let task =
-            Task { operation: call.operation, path, guard, lineage: OnceLock::new(), now_ms };
+        let task = Task {
+            operation: call.operation,
+            path,
+            guard,
+            lineage: OnceLock::new(),
+            team: OnceLock::new(),
+            now_ms,
+        };
         let outcome = self.answer(&task, token).await?;
         guard.given.check()?;
         // A wrapped answer is stored. Callers without a token store nothing but what they log in with.
         match call.wrap_seconds.filter(|_| guard.trail.is_authenticated()) {
-            Some(seconds) => self.wrap(&task, outcome, seconds).await,
+            Some(seconds) => task.in_share(self.wrap(&task, outcome, seconds)).await,
             None if path == "sys/wrapping/wrap" => {
                 Err(invalid("endpoint requires response wrapping to be used"))
             }
@@ -193,12 +214,16 @@ impl System {
         self.authorize(task, &who, &view).await?;
         let allowed = Allowed { task, who: &who, view: &view };
         let parts: Vec<_> = task.path.split('/').collect();
-        match parts[..] {
-            ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,
-            ["auth", "token", ref path @ ..] => endpoints.tokens(&allowed, path).await,
-            ["auth", "approle", ref path @ ..] => endpoints.roles(&allowed, path).await,
-            _ => endpoints.mounted(task, &view).await,
-        }
+        task.set_team(&who.policies);
+        task.in_share(async {
+            match parts[..] {
+                ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,
+                ["auth", "token", ref path @ ..] => endpoints.tokens(&allowed, path).await,
+                ["auth", "approle", ref path @ ..] => endpoints.roles(&allowed, path).await,
+                _ => endpoints.mounted(task, &view).await,
+            }
+        })
+        .await
     }
 
     /// What needs no token of the system: to log in, to unwrap an answer, and what an engine tells everyone.

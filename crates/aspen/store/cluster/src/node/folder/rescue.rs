@@ -219,8 +219,14 @@ fn ending(last: EntryId, config: &ClusterConfig) -> Result<Vec<RaftEntry>, Start
     // Watchers saw revisions that are lost, so they begin again.
     let revision = Revision(id(0).index());
     let command = Command::Compact { request: Compact { revision } };
-    let compaction =
-        Proposal { wall: None, log_time_ms: 0, request_id: None, reach: None, command };
+    let compaction = Proposal {
+        wall: None,
+        log_time_ms: 0,
+        request_id: None,
+        reach: None,
+        share: None,
+        command,
+    };
     Ok(vec![
         Entry::new(id(0), EntryPayload::Normal(Proposed(compaction.encode()))),
         Entry::new(id(1), EntryPayload::Membership(alone(config)?)),

@@ -6,9 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use net_disk::DiskUsage;
+
 use super::Upkeep;
 use crate::node::consensus::Consensus;
-use crate::room::{DiskSpace, Kept, QuorumSpace};
+use crate::room::{DiskSpace, Kept, QuorumSpace, RowLimits};
 use crate::types::Membership;
 
 /// Time between two looks at the disk. What takes from the reserve brings the next look forward.
@@ -26,6 +28,17 @@ fn is_majority_full(members: &Membership, has_room: impl Fn(u64) -> Option<bool>
             let roomy = voters.iter().filter(|id| has_room(**id) == Some(true)).count();
             roomy <= voters.len() / 2
         })
+}
+
+/// The highest limit that a majority of voters has reported, so that neither one large nor one full disk
+/// decides. `None` without such a majority.
+fn majority_limit(members: &Membership, limit_of: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+    let of_majority = members.get_joint_config().iter().map(|voters| {
+        let mut limits: Vec<_> = voters.iter().filter_map(|id| limit_of(*id)).collect();
+        limits.sort_unstable();
+        limits.into_iter().nth_back(voters.len() / 2)
+    });
+    of_majority.min().flatten()
 }
 
 impl Upkeep {
@@ -48,9 +61,13 @@ impl Upkeep {
         }
         let kept = self.keep_reserve().await;
         let Ok(usage) = config.disk.usage() else { return };
+        let row_limit = self.row_limit(usage).await;
         let before = self.condition.rooms.get();
         let own = before.own.next(usage, kept, log.is_waiting());
-        peers.note_report(config.member_id.0, config.top_level, own == DiskSpace::Ample);
+        peers.note_report(config.member_id.0, config.top_level, own == DiskSpace::Ample, row_limit);
+        let quorum = self.consensus.members(|all| majority_limit(all, |id| peers.row_limit(id)));
+        let quorum = quorum.unwrap_or(row_limit);
+        self.condition.row_limits.set(RowLimits { own: row_limit, quorum });
         let is_majority_full = self.consensus.is_leader()
             && self.consensus.members(|members| is_majority_full(members, |id| peers.has_room(id)));
         let now = QuorumSpace { own, is_majority_full };
@@ -67,6 +84,18 @@ impl Upkeep {
         if before.own != own {
             report(own);
         }
+    }
+
+    /// Bytes of rows that teams may have on this disk. The last value if the state cannot be read.
+    async fn row_limit(&self, usage: DiskUsage) -> u64 {
+        let Consensus { config, store, .. } = &*self.consensus;
+        let last = self.condition.row_limits.get().own;
+        if !config.room.has_shares() {
+            return last;
+        }
+        let Ok(view) = store.view() else { return last };
+        let stored = config.blocking.run(move || view.view().team_bytes().ok()).await;
+        stored.ok().flatten().map_or(last, |stored| config.room.row_limit(usage, stored))
     }
 
     /// Frees what nothing reads any more, and makes what is missing of the reserve, unless the log needs the
@@ -142,6 +171,15 @@ fn report(room: DiskSpace) {
 mod tests {
     use super::*;
     use crate::testing::{members, voters};
+
+    #[test]
+    fn the_limit_of_rows_fits_a_majority() {
+        let limit = |known: &[u64]| {
+            majority_limit(&voters(&[1, 2, 3]), |id| known.get(id as usize - 1).copied())
+        };
+        assert_eq!([limit(&[900, 10, 20]), limit(&[0, 50, 60])], [Some(20), Some(50)]);
+        assert_eq!([limit(&[900, 10]), limit(&[900])], [Some(10), None]);
+    }
 
     #[test]
     fn a_majority_is_full_when_those_with_room_are_none() {

@@ -59,7 +59,7 @@ impl Keepalives {
 
 async fn renew_all(proposer: &Arc<Proposer>, reach: Option<KeySet>, waiting: Vec<Waiting>) {
     let leases = waiting.iter().map(|(lease, _)| *lease).collect();
-    let reply = proposer.commit_within(Command::KeepAlive { leases }, None, reach).await;
+    let reply = proposer.commit_within(Command::KeepAlive { leases }, None, reach, None).await;
     for (at, (lease, answer)) in waiting.into_iter().enumerate() {
         let kept = reply.as_ref().map_err(ApiError::clone);
         // The caller may have given up.

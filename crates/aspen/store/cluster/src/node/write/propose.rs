@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use aspen_api::codec::Wire;
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
+use aspen_api::team::TeamName;
 use aspen_api::{ApiError, ClusterTime, ErrorCode, KeySet, RequestId, UnixMillis};
-use aspen_kv::{Command, Proposal, Reply};
+use aspen_kv::{Command, Proposal, Reply, Share};
 use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
@@ -83,11 +84,11 @@ impl Proposer {
         command: Command,
         request_id: Option<RequestId>,
     ) -> Result<Reply, ApiError> {
-        self.commit_within(command, request_id, None).await
+        self.commit_within(command, request_id, None, None).await
     }
 
     /// Proposes a command and waits until it is applied. `reach` are the keys of leases that its caller
-    /// may touch.
+    /// may touch, and `team` pays for its rows.
     ///
     /// A command with an id is applied once however often it is proposed. Errors: `TIMEOUT` if it was
     /// proposed and the outcome is unknown. If it was not: `NOT_LEADER` with the leader,
@@ -98,16 +99,17 @@ impl Proposer {
         command: Command,
         request_id: Option<RequestId>,
         reach: Option<KeySet>,
+        team: Option<TeamName>,
     ) -> Result<Reply, ApiError> {
         command.admit()?;
         let runtime = &self.consensus.runtime;
         if runs_on(runtime) {
-            return self.commit_here(command, request_id, reach).await;
+            return self.commit_here(command, request_id, reach, team).await;
         }
         // A proposal holds a slot of the group commit. On a busy runtime it would keep all others waiting.
         let (proposer, mut task) = (self.clone(), JoinSet::new());
         task.spawn_on(
-            async move { proposer.commit_here(command, request_id, reach).await },
+            async move { proposer.commit_here(command, request_id, reach, team).await },
             runtime,
         );
         task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(unknown()))
@@ -118,6 +120,7 @@ impl Proposer {
         command: Command,
         request_id: Option<RequestId>,
         reach: Option<KeySet>,
+        team: Option<TeamName>,
     ) -> Result<Reply, ApiError> {
         ensure_level(&command, self.consensus.applied.level())?;
         // The disk of a follower decides nothing: the leader may have room.
@@ -127,7 +130,10 @@ impl Proposer {
             return of_applied(Some(reply));
         }
         self.proposals.fetch_add(1, Ordering::Relaxed);
-        let proposal = Proposal { wall: None, log_time_ms: 0, request_id, reach, command };
+        let team = team.filter(|_| self.consensus.config.room.has_shares());
+        let share =
+            team.map(|team| Share { team, limit_bytes: self.condition.row_limits.get().quorum });
+        let proposal = Proposal { wall: None, log_time_ms: 0, request_id, reach, share, command };
         let propose = async {
             self.hold_back(&proposal.command).await;
             self.propose_admitted(proposal).await

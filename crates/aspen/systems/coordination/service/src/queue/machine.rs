@@ -210,6 +210,10 @@ impl Machine for Queue {
         matches!(operation, QueueOperation::Dequeue { .. })
     }
 
+    fn adds_data(operation: &QueueOperation) -> bool {
+        matches!(operation, QueueOperation::Enqueue(_))
+    }
+
     fn refuse(&self, _: &QueueOperation, _: LogTime) -> QueueReply {
         QueueReply::Delivered { secret: Secret::NONE, item_ids: Vec::new() }
     }

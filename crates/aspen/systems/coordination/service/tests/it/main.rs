@@ -17,4 +17,5 @@ mod requests;
 mod rwlock;
 mod semaphore;
 mod sequence;
+mod shares;
 mod survey;

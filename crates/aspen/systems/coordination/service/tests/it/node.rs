@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_api::service::{BoxFuture, Member, Origin, Registry};
+use aspen_api::service::{BoxFuture, Interceptor, Member, Origin, Registry};
 use aspen_api::testing::OpenGuard;
 use aspen_api::{
     ApiError, ClientId, Key, MemberId, Request, RequestFrame, RequestId, Response, Revision,
 };
 use aspen_api::{LogTime, UnixMillis};
 use aspen_coordination::{CoordinationService, RegistryService};
-use aspen_kv::{MemoryStore, Store};
+use aspen_kv::{Intercepted, MemoryStore, Store};
 use aspen_table::AnyStore;
 
 /// The service over a store in memory. Clones are the same node.
@@ -65,6 +65,14 @@ impl Node {
         let registry =
             registry.unwrap().with(RegistryService(AnyStore::new(store.clone()))).unwrap();
         Self { store, registry: Arc::new(registry), lead, next: Arc::new(AtomicU64::new(1)) }
+    }
+
+    /// The same node with an interceptor before its store.
+    pub(crate) fn behind(self, interceptor: Arc<dyn Interceptor>) -> Self {
+        let store = Store(Intercepted::new(self.store.0.clone(), vec![interceptor]));
+        let service = CoordinationService::new(store, self.lead.clone());
+        let registry = Registry::new(Arc::new(OpenGuard)).with(service).unwrap();
+        Self { registry: Arc::new(registry), ..self }
     }
 
     /// The node that leads after this one.

@@ -4,6 +4,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use aspen_api::team::{TeamName, scope};
 use aspen_forge::{Repo, Role};
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -108,7 +109,7 @@ pub(super) async fn upload(
     let (passed, stored) =
         both.await.map_err(|_| too_large("the upload took more than an hour"))?;
     let (data, hold) = passed.and(stored)?;
-    record(&forge, &repo, oid, data).await?;
+    scope(person.team().map(TeamName::new), Box::pin(record(&forge, &repo, oid, data))).await?;
     hold.end().await;
     Ok(StatusCode::OK.into_response())
 }

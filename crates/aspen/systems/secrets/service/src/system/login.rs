@@ -50,7 +50,9 @@ impl System {
         if secret.uses > 0 {
             self.count_login(&key, task.now_ms).await?;
         }
-        self.issue(role.token(&name, secret, task.now_ms), task).await
+        let token = role.token(&name, secret, task.now_ms);
+        task.set_team(&token.policies);
+        task.in_share(self.issue(token, task)).await
     }
 
     /// Counts a use of a secret id. The last use deletes it.

@@ -1,0 +1,94 @@
+//! Which team pays for the transaction of an object.
+//!
+//! Operations of many teams share a transaction, but the store counts it for one team. So a transaction has
+//! the data of only one team, and a full share fails only the operations of that team.
+
+use aspen_api::team::TeamName;
+use aspen_api::{ApiError, KeyValueStore, LogTime};
+
+use super::Object;
+use crate::executor::Asked;
+use crate::machine::Machine;
+
+/// Time for which further data of a full team is refused at once. Each failed transaction makes the object load
+/// its state again, which would slow down the consumers of a long queue.
+const REFUSE_MS: u64 = 1_000;
+
+/// The team of a transaction: that of its data, or else that of its first operation.
+#[derive(Default)]
+pub(super) enum Payer {
+    #[default]
+    Open,
+    First(Option<TeamName>),
+    OfData(Option<TeamName>),
+}
+
+/// A team whose data the store has refused.
+pub(super) struct FullShare {
+    team: Option<TeamName>,
+    until_ms: LogTime,
+    error: ApiError,
+}
+
+impl Payer {
+    pub(super) fn team(&self) -> Option<TeamName> {
+        match self {
+            Self::Open => None,
+            Self::First(team) | Self::OfData(team) => team.clone(),
+        }
+    }
+
+    /// Whether an operation may join the transaction.
+    pub(super) fn covers<M: Machine>(&self, asked: &Asked<M>) -> bool {
+        match self {
+            Self::OfData(team) => *team == asked.team || !M::adds_data(&asked.operation),
+            Self::Open | Self::First(_) => true,
+        }
+    }
+
+    /// Notes an operation of the transaction.
+    pub(super) fn add<M: Machine>(&mut self, asked: &Asked<M>) {
+        if M::adds_data(&asked.operation) {
+            *self = Self::OfData(asked.team.clone());
+        } else if matches!(self, Self::Open) {
+            *self = Self::First(asked.team.clone());
+        }
+    }
+}
+
+impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
+    /// Fails the operations that the last transaction had no room for. The others get the next turn.
+    pub(super) fn fail_payer(&mut self, error: ApiError) {
+        self.has_more = true;
+        match std::mem::take(&mut self.payer) {
+            Payer::Open => self.fail(&error),
+            Payer::First(team) => self.fail_if(&error, |asked| asked.team == team),
+            Payer::OfData(team) => {
+                let until_ms = self.executor.member.log_time().plus_ms(REFUSE_MS);
+                self.full_share = Some(FullShare { team, until_ms, error });
+                self.refuse_full_share();
+            }
+        }
+    }
+
+    /// Fails the operations that add data of a team which was just refused.
+    pub(super) fn refuse_full_share(&mut self) {
+        let Some(full) = self.full_share.take() else { return };
+        if self.executor.member.log_time() < full.until_ms {
+            let is_refused =
+                |asked: &Asked<M>| asked.team == full.team && M::adds_data(&asked.operation);
+            self.fail_if(&full.error, is_refused);
+            self.full_share = Some(full);
+        }
+    }
+
+    pub(super) fn fail_if(&mut self, error: &ApiError, is_refused: impl Fn(&Asked<M>) -> bool) {
+        for asked in std::mem::take(&mut self.waiting) {
+            match is_refused(&asked) {
+                // Its caller may be gone.
+                true => drop(asked.reply.send(Err(error.clone()))),
+                false => self.waiting.push_back(asked),
+            }
+        }
+    }
+}

@@ -83,12 +83,14 @@ async fn run(folder: &Path) -> Result<()> {
     };
 
     let mut killed = sender()?.spawn()?;
-    let pieces = folder.join("store/pieces");
-    while fs::read_dir(&pieces)?.count() < 5 && killed.try_wait()?.is_none() {
+    let stored_bytes = || -> Result<u64> {
+        fs::read_dir(folder.join("store"))?.map(|file| Ok(file?.metadata()?.len())).sum()
+    };
+    while stored_bytes()? < 5_000_000 && killed.try_wait()?.is_none() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     killed.kill().await?;
-    println!("killed the backup of {FILES} files after {} pieces", fs::read_dir(&pieces)?.count());
+    println!("killed the backup of {FILES} files after {} bytes", stored_bytes()?);
 
     let output = sender()?.output().await?;
     let reference: BlobHash = String::from_utf8(output.stdout)?.trim().parse()?;

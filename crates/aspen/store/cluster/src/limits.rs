@@ -102,3 +102,5 @@ pub const SPENT_DISK_COMMAND_BYTES: usize = 4 << 10;
 const _: () = assert!(MAX_ENTRY_BYTES < MAX_RAFT_MESSAGE_BYTES);
 const _: () = assert!(SNAPSHOT_PART_BYTES + (64 << 10) < MAX_RAFT_MESSAGE_BYTES);
 const _: () = assert!(MAX_RAFT_MESSAGE_BYTES < MAX_UNARY_BODY_BYTES);
+
+const _: () = assert!(aspen_api::limits::MAX_TREE_KEY_BYTES <= net_lsm::limits::MAX_TREE_KEY_BYTES);

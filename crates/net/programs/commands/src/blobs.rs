@@ -1,6 +1,7 @@
 //! `blob` and `transfer`: files and folders that nodes store.
 
 mod args;
+mod scrub;
 
 use std::fs::File;
 use std::io::{stdin, stdout};
@@ -35,6 +36,8 @@ const USAGE_COLUMNS: &[Column] = &[
     ("DISK FREE", "free_bytes"),
     ("DISK", "disk_bytes"),
     ("PRESSURE", "pressure"),
+    ("DAMAGED", "damaged_blobs"),
+    ("LAST SCRUB", "last_scrub"),
     ("FAULT", "fault"),
 ];
 /// Does work that may take long. Shows how far it is on a terminal, and ends with Ctrl-C.
@@ -99,6 +102,7 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
             });
             printer.table(&rows.collect(), COLLECTED_COLUMNS)
         }
+        BlobCommand::Scrub { wait } => scrub::run(&blobs, &progress, *wait, printer).await,
         BlobCommand::Status => usage(&blobs, USAGE_COLUMNS, printer).await,
     }
 }
@@ -116,6 +120,9 @@ pub async fn usage(blobs: &Blobs, columns: &[Column], printer: &Printer) -> Resu
             "overflows": usage.overflows,
             "moved_blobs": usage.moved_blobs,
             "moved_bytes": usage.moved_bytes,
+            "damaged_blobs": usage.damaged_blobs,
+            "last_scrub": scrub::summary(&usage),
+            "scrub": usage.scrub,
         }),
         Err(error) => fault(node, &error),
     });
@@ -177,6 +184,10 @@ fn row(blob: &BlobInfo) -> Value {
         "names": blob.names.keys().collect::<Vec<_>>(),
         "nodes": names(&blob.holders().collect::<Vec<_>>()),
     });
+    if !blob.damaged.is_empty() {
+        row["damaged_on"] =
+            json!(names(&blob.damaged.iter().copied().map(NodeId).collect::<Vec<_>>()));
+    }
     if let Some(team) = &blob.team {
         row["team"] = json!(team);
     }
@@ -186,7 +197,9 @@ fn row(blob: &BlobInfo) -> Value {
 async fn ls(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
     let (found, silent) = blobs.list().await?;
     let team = found.iter().any(|blob| blob.team.is_some()).then_some(("TEAM", "team"));
-    let columns: Vec<Column> = COLUMNS.iter().copied().chain(team).collect();
+    let damaged =
+        found.iter().any(|blob| !blob.damaged.is_empty()).then_some(("DAMAGED ON", "damaged_on"));
+    let columns: Vec<Column> = COLUMNS.iter().copied().chain(damaged).chain(team).collect();
     printer.table(&found.iter().map(row).collect(), &columns)?;
     if silent.is_empty() {
         return Ok(());

@@ -45,7 +45,7 @@ pub struct KeepOptions {
     /// Nodes remove a blob that has no name left.
     pub name: String,
     /// Nodes that must have stored it before the call succeeds. With 0, three nodes or all if there are fewer
-    /// are to store it, and those that fail now do so later.
+    /// are to store it: the call succeeds with a majority of them, and the others get their copies later.
     pub replicas: usize,
 }
 
@@ -388,6 +388,13 @@ impl Blobs {
     ) -> Result<BTreeMap<NodeId, Result<Collected, BlobError>>, BlobError> {
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let answers: NodeResults<_> = self.ask("collect-all", &Collect { age_ms, is_dry }).await?;
+        Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
+    }
+
+    /// Has each node read all its blobs now, and repair the damaged ones. Returns which nodes have begun;
+    /// [`Blobs::usage`] tells how far they are.
+    pub async fn scrub(&self) -> Result<BTreeMap<NodeId, Result<(), BlobError>>, BlobError> {
+        let answers: NodeResults<_> = self.ask("scrub-all", &()).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 

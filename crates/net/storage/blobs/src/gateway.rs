@@ -75,13 +75,15 @@ async fn keep_once(
     let changed_ms = unix_ms().max(newest.map_or(0, |newest| newest.changed_ms.saturating_add(1)));
     let state = Name { replicas: wanted.max(least), changed_ms };
     let names = BTreeMap::from([(name.clone(), state)]);
-    let record = Record { hash: blob, bytes, is_folder, is_data: false, names, team };
+    let record =
+        Record { hash: blob, bytes, is_folder, is_data: false, names, team, is_damaged: false };
     let spread = async {
         peers.settle().await;
         peers.find_nodes(&blob, replicas).await;
         peers.spread(&record, vec![peers.own()], copied).await
     };
-    let is_small = !is_node && peers.store.has(&blob);
+    let is_small =
+        !is_node && peers.store.run(move |store| store.checked(store.pieces.has(&blob))).await?;
     let (held, fault) = if is_small {
         // Others can take the only piece while this node waits for its disk.
         let (kept, spread) = tokio::join!(peers.complete(&record, copied), spread);
@@ -92,11 +94,20 @@ async fn keep_once(
         peers.complete(&record, copied).await?;
         spread.await
     };
-    if replicas > held.len() {
+    let need = if replicas > 0 { replicas } else { majority(peers, &record) };
+    if need > held.len() {
         let why = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
-        return Err(BlobError::TooFewReplicas { have: held.len(), need: replicas, why });
+        return Err(BlobError::TooFewReplicas { have: held.len(), need, why });
     }
     Ok(held.into_iter().map(|node| node.0).collect())
+}
+
+/// The copies that an upload needs if its caller names no number: most of those that the nodes can store.
+fn majority(peers: &Peers, record: &Record) -> usize {
+    let conditions = peers.reconciler.conditions();
+    let takes_copies = |node: &NodeId| *node == peers.own() || conditions.takes_work(*node);
+    let nodes = peers.nodes(&record.hash).into_iter().filter(takes_copies).count();
+    record.wanted().min(nodes) / 2 + 1
 }
 
 /// The newest state of a blob's name on the nodes that answer.
@@ -171,7 +182,7 @@ pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> Option<BlobInfo> {
 
 /// Kept blobs by hash, from the records of all nodes.
 fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
-    let mut found = BTreeMap::<BlobHash, (Record, Vec<u64>)>::new();
+    let mut found = BTreeMap::<BlobHash, (Record, Vec<(u64, bool)>)>::new();
     for (node, record) in records {
         let (known, nodes) =
             found.entry(record.hash).or_insert_with(|| (record.clone(), Vec::new()));
@@ -180,18 +191,26 @@ fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
             if nodes.is_empty() {
                 known.team = record.team;
             }
-            nodes.push(node);
+            nodes.push((node, record.is_damaged));
         }
     }
     let kept = found.into_values().filter(|(record, _)| record.wanted() > 0);
-    let info = |(record, mut nodes): (Record, Vec<u64>)| {
+    let info = |(record, mut nodes): (Record, Vec<(u64, bool)>)| {
         nodes.sort_unstable();
+        let with = |state| {
+            nodes
+                .iter()
+                .filter(|(_, is_damaged)| *is_damaged == state)
+                .map(|(node, _)| *node)
+                .collect()
+        };
+        let (nodes, damaged) = (with(false), with(true));
         let names = record.names.into_iter().filter(|(_, name)| name.replicas > 0);
         let (names, named_ms) = names
             .map(|(name, state)| ((name.clone(), state.replicas), (name, state.changed_ms)))
             .unzip();
         let Record { hash, bytes, is_folder, team, .. } = record;
-        BlobInfo { hash, bytes, is_folder, names, nodes, named_ms, team }
+        BlobInfo { hash, bytes, is_folder, names, nodes, damaged, named_ms, team }
     };
     kept.map(info).collect()
 }

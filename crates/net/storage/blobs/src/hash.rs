@@ -22,6 +22,8 @@ pub struct BlobHash(pub [u8; 32]);
 
 /// Nodes of trees have hashes of their own kind, so that a file is never taken for a node.
 const NODE_CONTEXT: &str = "net-blobs 2026 tree node";
+/// Bits of the first two bytes that do not belong to the placement group.
+const GROUP_SHIFT: u32 = 16 - crate::limits::PLACEMENT_GROUPS.ilog2();
 
 impl BlobHash {
     /// The name of a piece.
@@ -30,6 +32,19 @@ impl BlobHash {
             true => Self(blake3::derive_key(NODE_CONTEXT, bytes)),
             false => Self(*blake3::hash(bytes).as_bytes()),
         }
+    }
+
+    /// The placement group of the blob with this name.
+    pub(crate) fn group(&self) -> u32 {
+        u32::from(u16::from_be_bytes([self.0[0], self.0[1]]) >> GROUP_SHIFT)
+    }
+
+    /// The first and the last name of a placement group.
+    pub(crate) fn bounds_of(group: u32) -> (Self, Self) {
+        let (mut first, mut last, start) = ([0; 32], [u8::MAX; 32], (group as u16) << GROUP_SHIFT);
+        first[..2].copy_from_slice(&start.to_be_bytes());
+        last[..2].copy_from_slice(&(start | ((1 << GROUP_SHIFT) - 1)).to_be_bytes());
+        (Self(first), Self(last))
     }
 
     /// Whether bytes have this name, and if so whether they are a node of a tree.

@@ -1,5 +1,7 @@
 //! Limits of blobs and folders.
 
+use std::time::Duration;
+
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
 /// Bytes of a piece of a blob. A piece is one message, and a reader has a few of them in memory.
@@ -26,10 +28,24 @@ pub const MAX_FOLDER_LIST_BYTES: u64 = 256 << 20;
 pub const MAX_FOLDER_PATH_BYTES: usize = 4_096;
 /// Folders in folders.
 pub const MAX_FOLDER_DEPTH: usize = 128;
-/// Parts of the share of a team that stores for others; each is a file. Two names may fall into one part.
+/// Parts of the share of a team that stores for others; 50 bytes of memory each. Two names may fall into one
+/// part.
 pub const MAX_BLOB_SHARE_PARTS: u16 = 4_096;
 /// Bytes of the name of a team, which the record of each of its blobs has.
 pub const MAX_BLOB_TEAM_BYTES: usize = 512;
+/// Bytes after which a segment file ends. A start and a compaction have one segment in memory.
+pub const MAX_SEGMENT_BYTES: u64 = 32 << 20;
+/// Changes that only memory and the segments have, before they enter the index; 250 bytes of memory each.
+pub const MAX_UNINDEXED_CHANGES: usize = 32_768;
+/// Memory for blocks of the index. Its filters take about 4 bytes for each blob beside it.
+pub const INDEX_CACHE_BYTES: usize = 16 << 20;
+/// Placement groups: the first 12 bits of a blob's hash. A node has 8 bytes for each group of each other node.
+pub const PLACEMENT_GROUPS: u32 = 4_096;
+/// Time from the end of a scrub to the next one.
+pub const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// Bytes that a scrub reads in a second unless an operator has started it: 10 TB in a week.
+pub const SCRUB_BYTES_PER_SECOND: u64 = 16 << 20;
 
+const _: () = assert!(2 * MAX_PIECE_BYTES as u64 <= MAX_SEGMENT_BYTES);
 const _: () = assert!(2 * MAX_PIECE_BYTES < MAX_UNARY_BODY_BYTES);
 const _: () = assert!(48 * MAX_BLOB_CHILDREN < MAX_PIECE_BYTES);

@@ -34,7 +34,7 @@ pub(crate) async fn relieve(peers: &Peers, age: Duration) -> BlobResult<bool> {
     let Usage { free_bytes, disk_bytes, .. } = peers.store.run(Store::usage).await?;
     let enough = disk_bytes / 100 * (100 - ENOUGH);
     let before_ms = unix_ms().saturating_sub(age.as_millis() as u64);
-    let oldest = peers.store.oldest(MAX_MOVES, before_ms);
+    let oldest = peers.store.run(move |store| store.oldest(MAX_MOVES, before_ms)).await?;
     if targets.is_empty() || oldest.is_empty() || free_bytes >= enough {
         return Ok(false);
     }
@@ -86,7 +86,7 @@ async fn push(
             Ok(false) => {}
             Ok(true) => {
                 let old = record.clone();
-                let is_gone = peers.store.run(move |store| store.give_up(&old)).await?;
+                let is_gone = peers.store.run(move |store| store.forget(&old)).await?;
                 if is_gone {
                     peers.store.moved.blobs.fetch_add(1, Ordering::Relaxed);
                     peers.store.moved.bytes.fetch_add(record.bytes, Ordering::Relaxed);
@@ -111,7 +111,7 @@ mod tests {
     use net_node::{EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 
     use super::*;
-    use crate::{BlobStorage, KeepOptions, StorageOptions};
+    use crate::{BlobError, BlobStorage, KeepOptions, StorageOptions};
 
     const MIB: u64 = 1 << 20;
 
@@ -176,11 +176,22 @@ mod tests {
         let options = KeepOptions::named("n");
         storage.blobs().put(data(9 * MIB), &options).await.unwrap();
         assert!(storage.blobs().with_room().await.put(data(12 * MIB), &options).await.is_err());
-        let (large, _other) = start(folder.path(), 2, 1_000 * MIB).await;
+        let (large, other) = start(folder.path(), 2, 1_000 * MIB).await;
         large.connect(&PeerAddr::direct(small.entity_id(), small.local_addr())).await.unwrap();
         storage.peers.find_nodes(&BlobHash([0; 32]), 2).await;
-        let stored = storage.blobs().with_room().await.put(data(12 * MIB), &options).await.unwrap();
-        assert_eq!(stored.nodes, [large.node_id()]);
+        other.peers.find_nodes(&BlobHash([0; 32]), 2).await;
+        let put = async || storage.blobs().with_room().await.put(data(12 * MIB), &options).await;
+        let refused = put().await.unwrap_err();
+        assert!(matches!(refused, BlobError::TooFewReplicas { have: 1, need: 2, .. }), "{refused}");
+        let (third, last) = start(folder.path(), 3, 1_000 * MIB).await;
+        for node in [&small, &large] {
+            third.connect(&PeerAddr::direct(node.entity_id(), node.local_addr())).await.unwrap();
+        }
+        for peers in [&other.peers, &last.peers] {
+            peers.find_nodes(&BlobHash([0; 32]), 3).await;
+        }
+        let stored = put().await.unwrap();
+        assert!(stored.nodes.len() == 2 && !stored.nodes.contains(&small.node_id()));
         let mut read = Vec::new();
         storage.blobs().get(stored.hash, &mut read).await.unwrap();
         assert_eq!(read.len() as u64, 12 * MIB);

@@ -21,14 +21,15 @@ use tokio::time::{Instant, timeout};
 
 use crate::protocol::{BLOBS, BlobResult, Get, HOLD, NodeResults, STORAGE, Step, StoreCopy};
 use crate::record::Record;
+use crate::records::Kept;
 use crate::shares::{Charge, on_behalf};
-use crate::store::{Kept, Store};
+use crate::store::Store;
 use crate::{Access, Admission, BlobError, BlobHash, Members, Pressure, Reserved, Teams};
 
 /// Time that others have for an answer once one node has the blob.
 const OTHERS_TIME: Duration = Duration::from_millis(50);
 /// Time that a node has for an answer, and for a piece.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
+pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
 const PIECE_TIME: Duration = Duration::from_secs(20);
 /// Time in which a node that copies a blob says something.
 const STEP_TIME: Duration = Duration::from_secs(15);
@@ -41,7 +42,7 @@ const AWAY_TIME: Duration = Duration::from_secs(30);
 /// Copies for which also nodes are tried that did not answer lately.
 const SAFE_COPIES: usize = 2;
 /// Nodes that are asked at once.
-const ASKED: usize = 16;
+pub(crate) const ASKED: usize = 16;
 /// Pieces that are copied at once.
 const PARALLEL: usize = 4;
 /// Looks at a blob that finds ever more missing pieces, before the copy is given up.
@@ -146,11 +147,11 @@ impl Peers {
         }
     }
 
-    fn others(&self, blob: &BlobHash) -> Vec<NodeId> {
+    pub(crate) fn others(&self, blob: &BlobHash) -> Vec<NodeId> {
         self.nodes(blob).into_iter().filter(|node| *node != self.own()).collect()
     }
 
-    async fn ask<Q: Serialize, A: DeserializeOwned>(
+    pub(crate) async fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
         peer: NodeId,
         method: &str,
@@ -205,7 +206,7 @@ impl Peers {
         self.ask_each(nodes, method, request).await
     }
 
-    async fn ask_each<Q: Serialize, A: DeserializeOwned>(
+    pub(crate) async fn ask_each<Q: Serialize, A: DeserializeOwned>(
         &self,
         nodes: Vec<NodeId>,
         method: &str,
@@ -313,7 +314,7 @@ impl Peers {
 
     /// A piece of a blob, wherever it is.
     pub(crate) async fn get(&self, get: Get) -> BlobResult<Option<Bytes>> {
-        if let Some(piece) = self.store.run(move |store| store.get(&get.piece)).await? {
+        if let Some(piece) = self.store.run(move |store| store.read(get)).await? {
             return Ok(Some(piece.bytes));
         }
         if get.is_routed { self.fetch(get.blob, get.piece).await.map(Some) } else { Ok(None) }

@@ -1,48 +1,60 @@
-//! Pieces on disk: a file for each, by its hash.
+//! The pieces of this node, by their hashes.
 //!
-//! ```text
-//! DIR/pieces/HH/HASH     64 hexadecimal digits, the first two of them as the folder's name
-//! DIR/new/               files that are being written; emptied at each start
-//! DIR/bad/               files that do not have their hash, kept for people
-//! ```
-//!
-//! Invariants: a piece appears as a whole, once its bytes are on the medium, and survives a power failure once
-//! [`Pieces::sync_names`] has returned; each read checks the hash; a piece that is stored again is as young as
-//! a new one, so that nothing removes it meanwhile.
+//! Invariants: each read checks the hash; a damaged piece counts as missing, but stays until it is replaced or
+//! collected, since a disk may read it again; a piece that is stored again is as young as a new one, so that
+//! nothing removes it meanwhile.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::collections::HashSet;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use net_disk::{sync_file, sync_folder};
 use net_types::{lock, lock_for_disk};
+use net_wire::record;
+use net_wire::schema::Wire;
 
 use crate::BlobHash;
-use crate::protocol::Collected;
-use crate::room::on_disk;
+use crate::segments::{Entry, Segments};
+use crate::shares::ShareId;
+use crate::totals::{PIECE, key, split_key};
 use crate::tree::Node;
 
 /// Locks for pieces, by the first byte of their hashes.
 const LOCKS: usize = 256;
+/// Entries that one step of a sweep reads.
+const PAGE: usize = 1_024;
+/// A piece's renewal is written at most once in ten minutes, so that readers cannot fill the disk.
+const RENEWAL_NS: u64 = 600_000_000_000;
 
-/// The pieces on disk, one file for each hash.
+record! {
+    /// The value of a piece.
+    pub struct PieceMeta {
+        /// When it was stored, Unix nanoseconds.
+        pub stored_ns: u64,
+        /// The share that it counts for.
+        pub share: Option<ShareId>,
+    }
+
+    /// What has happened to a piece since it was stored.
+    #[derive(Default)]
+    pub struct PieceState {
+        /// When it was renewed, Unix nanoseconds.
+        pub renewed_ns: u64,
+        /// Whether its last read has failed.
+        pub is_damaged: bool,
+    }
+}
+
+/// The pieces on disk.
 pub(crate) struct Pieces {
-    folder: PathBuf,
+    segments: Arc<Segments>,
     locks: Vec<Mutex<()>>,
-    count: AtomicU64,
-    /// Bytes of all pieces, if they are counted.
-    bytes: Option<AtomicU64>,
-    /// What they take [`on_disk`], if that is counted.
-    disk_bytes: Option<Arc<AtomicU64>>,
-    /// Folders with names that may not be on the medium yet.
-    unsynced: Mutex<BTreeSet<PathBuf>>,
-    /// Held while they are synced, so that no other thread takes them for durable too early.
-    syncing: Mutex<()>,
+    /// The time of the last renewal that was not written, Unix nanoseconds.
+    unwritten_ns: AtomicU64,
+    /// While a collection runs: the pieces of blobs that were recorded since it began.
+    pinned: Mutex<Option<HashSet<BlobHash>>>,
 }
 
 /// A piece with its kind.
@@ -58,65 +70,28 @@ impl Piece {
     }
 }
 
-/// The bytes of all pieces, and what they take [`on_disk`].
-fn all_bytes(pieces: &Path) -> io::Result<(u64, u64)> {
-    let mut all = (0, 0);
-    for folder in fs::read_dir(pieces)? {
-        for file in fs::read_dir(folder?.path())? {
-            let bytes = file?.metadata()?.len();
-            all = (all.0 + bytes, all.1 + on_disk(bytes));
-        }
-    }
-    Ok(all)
+/// A piece that a sweep has removed, or would remove.
+pub(crate) struct Swept {
+    pub(crate) bytes: u64,
+    pub(crate) share: Option<ShareId>,
+}
+
+fn unix_ns(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
+}
+
+fn state_key(hash: &BlobHash) -> Vec<u8> {
+    [key(PIECE, hash), vec![1]].concat()
+}
+
+fn decode<T: Wire>(entry: &Entry) -> io::Result<T> {
+    T::from_bytes(entry.value.clone()).map_err(io::Error::other)
 }
 
 impl Pieces {
-    /// Opens the pieces of a folder. To know their size takes a look at each file.
-    pub(crate) fn open(
-        folder: &Path,
-        is_counted: bool,
-        disk_bytes: Option<Arc<AtomicU64>>,
-    ) -> io::Result<Self> {
-        match fs::remove_dir_all(folder.join("new")) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-        fs::create_dir_all(folder.join("new"))?;
-        fs::create_dir_all(folder.join("pieces"))?;
-        sync_folder(folder)?;
-        // A process that was killed may have left names that are not durable.
-        for names in fs::read_dir(folder.join("pieces"))? {
-            sync_folder(&names?.path())?;
-        }
+    pub(crate) fn new(segments: Arc<Segments>) -> Self {
         let locks = (0..LOCKS).map(|_| Mutex::default()).collect();
-        let is_counted = is_counted || disk_bytes.is_some();
-        let all = is_counted.then(|| all_bytes(&folder.join("pieces"))).transpose()?;
-        if let Some((counter, (_, on_disk))) = disk_bytes.as_ref().zip(all) {
-            counter.store(on_disk, Ordering::Relaxed);
-        }
-        let bytes = all.map(|(bytes, _)| AtomicU64::new(bytes));
-        let (folder, count) = (folder.to_owned(), AtomicU64::new(0));
-        let (unsynced, syncing) = (Mutex::default(), Mutex::default());
-        Ok(Self { folder, locks, count, bytes, disk_bytes, unsynced, syncing })
-    }
-
-    /// Bytes of all pieces, if they are counted.
-    pub(crate) fn bytes(&self) -> Option<u64> {
-        self.bytes.as_ref().map(|bytes| bytes.load(Ordering::Relaxed))
-    }
-
-    /// Adds a piece to the counters, or subtracts it.
-    fn count_bytes(&self, bytes: u64, change: fn(&AtomicU64, u64, Ordering) -> u64) {
-        if let Some(all) = &self.bytes {
-            change(all, bytes, Ordering::Relaxed);
-        }
-        if let Some(all) = &self.disk_bytes {
-            change(all, on_disk(bytes), Ordering::Relaxed);
-        }
-    }
-
-    fn path(&self, hash: &BlobHash) -> PathBuf {
-        self.folder.join("pieces").join(format!("{:02x}", hash.0[0])).join(hash.to_string())
+        Self { segments, locks, unwritten_ns: AtomicU64::new(0), pinned: Mutex::default() }
     }
 
     /// Has a piece, or the record of its blob, alone.
@@ -124,134 +99,148 @@ impl Pieces {
         lock_for_disk(&self.locks[usize::from(hash.0[0]) % LOCKS])
     }
 
-    /// Writes a new file durably, which a rename then gives its place.
-    pub(crate) fn stage(&self, bytes: &[u8]) -> io::Result<PathBuf> {
-        let number = self.count.fetch_add(1, Ordering::Relaxed);
-        let new = self.folder.join("new").join(number.to_string());
-        let mut file = File::create(&new)?;
-        file.write_all(bytes)?;
-        // The clock of the file system lags, which would make a piece older than its upload.
-        file.set_modified(SystemTime::now())?;
-        sync_file(&file)?;
-        Ok(new)
+    fn state(&self, hash: &BlobHash) -> io::Result<PieceState> {
+        let entry = self.segments.get(&state_key(hash))?;
+        entry.map_or_else(|| Ok(PieceState::default()), |entry| decode(&entry))
     }
 
-    /// Makes the names of all pieces durable that were stored until now. A blob with many pieces needs this
-    /// once.
-    pub(crate) fn sync_names(&self) -> io::Result<()> {
-        let _turn = lock_for_disk(&self.syncing);
-        let folders = std::mem::take(&mut *lock(&self.unsynced));
-        let synced = folders.iter().try_for_each(|folder| sync_folder(folder));
-        if synced.is_err() {
-            lock(&self.unsynced).extend(folders);
-        }
-        synced
+    /// Whether a piece takes room here, even if it is damaged.
+    pub(crate) fn is_stored(&self, hash: &BlobHash) -> io::Result<bool> {
+        Ok(self.segments.get(&key(PIECE, hash))?.is_some())
     }
 
-    /// Whether a piece is here.
-    pub(crate) fn has(&self, hash: &BlobHash) -> bool {
-        self.path(hash).is_file()
+    /// Whether a piece is here, and not known to be damaged.
+    pub(crate) fn has(&self, hash: &BlobHash) -> io::Result<bool> {
+        Ok(self.is_stored(hash)? && !self.state(hash)?.is_damaged)
     }
 
-    /// The bytes of a piece, if it is here.
-    pub(crate) fn len_of(&self, hash: &BlobHash) -> Option<u64> {
-        self.path(hash).metadata().ok().map(|found| found.len())
-    }
-
-    /// Whether a piece is here. If so, it is young again.
-    pub(crate) fn renew(&self, hash: &BlobHash) -> bool {
+    /// The same, and a collection that runs now keeps the piece.
+    pub(crate) fn pin(&self, hash: &BlobHash) -> io::Result<bool> {
         let _turn = self.turn(hash);
-        let file = File::options().append(true).open(self.path(hash));
-        file.and_then(|file| file.set_modified(SystemTime::now())).is_ok()
+        let is_here = self.has(hash)?;
+        if let Some(pinned) = lock(&self.pinned).as_mut().filter(|_| is_here) {
+            pinned.insert(*hash);
+        }
+        Ok(is_here)
     }
 
-    /// Stores a piece, and returns whether it is new. The caller has computed its hash.
-    pub(crate) fn put(&self, hash: &BlobHash, bytes: &[u8]) -> io::Result<bool> {
-        if self.renew(hash) && self.get(hash)?.is_some() {
+    /// Begins or ends a collection.
+    pub(crate) fn set_collecting(&self, is_collecting: bool) {
+        *lock(&self.pinned) = is_collecting.then(HashSet::new);
+    }
+
+    /// When a piece was last stored or renewed as far as the disk tells, and its state.
+    fn age(&self, hash: &BlobHash, entry: &Entry) -> io::Result<(u64, PieceState)> {
+        let state = self.state(hash)?;
+        Ok((decode::<PieceMeta>(entry)?.stored_ns.max(state.renewed_ns), state))
+    }
+
+    /// Makes a piece young again, if it is here.
+    pub(crate) fn renew(&self, hash: &BlobHash) -> io::Result<()> {
+        let _turn = self.turn(hash);
+        let Some(entry) = self.segments.get(&key(PIECE, hash))? else { return Ok(()) };
+        let ((last_ns, state), renewed_ns) = (self.age(hash, &entry)?, unix_ns(SystemTime::now()));
+        if renewed_ns.saturating_sub(last_ns) < RENEWAL_NS {
+            self.unwritten_ns.store(renewed_ns, Ordering::Relaxed);
+        } else {
+            // A full disk must answer readers. An upload fails at its end if the piece is gone by then.
+            let _ = self.segments.set(
+                &state_key(hash),
+                &PieceState { renewed_ns, ..state }.to_bytes(),
+                &[],
+            );
+        }
+        Ok(())
+    }
+
+    /// Stores a piece, and returns whether it is new. The caller has computed its hash. A piece that replaces a
+    /// damaged one keeps its share.
+    pub(crate) fn put(
+        &self,
+        hash: &BlobHash,
+        bytes: &[u8],
+        share: Option<ShareId>,
+    ) -> io::Result<bool> {
+        self.renew(hash)?;
+        if self.get(hash)?.is_some() {
             return Ok(false);
         }
-        let (new, path) = (self.stage(bytes)?, self.path(hash));
-        let _turn = self.turn(hash);
-        let folder = path.parent().unwrap_or(&self.folder);
-        if !folder.exists() {
-            fs::create_dir_all(folder)?;
-            lock(&self.unsynced).insert(self.folder.join("pieces"));
-        }
-        let is_new = !path.exists();
-        fs::rename(&new, &path)?;
-        lock(&self.unsynced).insert(folder.to_owned());
-        if is_new {
-            self.count_bytes(bytes.len() as u64, AtomicU64::fetch_add);
-        }
-        Ok(is_new)
+        let (_turn, key) = (self.turn(hash), key(PIECE, hash));
+        let old = self.segments.get(&key)?.map(|entry| decode::<PieceMeta>(&entry)).transpose()?;
+        let share = old.as_ref().map_or(share, |old| old.share);
+        let meta = PieceMeta { stored_ns: unix_ns(SystemTime::now()), share };
+        self.segments.set(&key, &meta.to_bytes(), bytes)?;
+        self.segments.delete(&state_key(hash))?;
+        Ok(old.is_none())
     }
 
-    /// Reads a piece. One that is damaged or cannot be read is set aside and counts as missing.
+    /// Reads a piece. A piece that is damaged or cannot be read counts as missing.
     pub(crate) fn get(&self, hash: &BlobHash) -> io::Result<Option<Piece>> {
-        let path = self.path(hash);
-        let read = || match fs::read(&path).map(Bytes::from) {
-            Ok(bytes) => Ok(hash.kind_of(&bytes).map(|is_node| Piece { bytes, is_node })),
-            Err(error) if error.kind() == ErrorKind::NotFound => Err(error),
-            Err(error) => {
-                tracing::error!(target: "net::blobs", %hash, %error, "a piece cannot be read");
-                Ok(None)
-            }
-        };
-        let absent = |error: io::Error| match error.kind() {
-            ErrorKind::NotFound => Ok(None),
-            _ => Err(error),
-        };
-        match read() {
-            Ok(None) => {}
-            found => return found.or_else(absent),
+        let key = key(PIECE, hash);
+        let Some((entry, bytes)) = self.segments.read(&key)? else { return Ok(None) };
+        let checked = |bytes: Bytes| hash.kind_of(&bytes).map(|is_node| Piece { bytes, is_node });
+        let piece = bytes.and_then(checked);
+        let is_damaged = piece.is_none();
+        if self.state(hash)?.is_damaged == is_damaged {
+            return Ok(piece);
         }
-        // Another thread may have replaced it meanwhile.
         let _turn = self.turn(hash);
-        match read() {
-            Ok(None) => {}
-            found => return found.or_else(absent),
+        // Another thread may have replaced it meanwhile. A compaction leaves the value as it is.
+        if self.segments.get(&key)?.is_some_and(|now| now.value == entry.value) {
+            if is_damaged {
+                tracing::error!(target: "net::blobs", %hash, segment = entry.segment, "a piece is damaged on disk");
+            }
+            let state = PieceState { is_damaged, ..self.state(hash)? };
+            // On a full disk the next read finds the damage again.
+            let _ = self.segments.set(&state_key(hash), &state.to_bytes(), &[]);
         }
-        tracing::error!(target: "net::blobs", %hash, "a piece is damaged on disk; it is set aside");
-        fs::create_dir_all(self.folder.join("bad"))?;
-        fs::rename(&path, self.folder.join("bad").join(hash.to_string()))?;
-        Ok(None)
+        Ok(piece)
     }
 
-    /// Removes pieces that are not `kept` and that were stored up to `limit`, or only counts them. Adds each
-    /// removed piece to `removed`, with its bytes, also if it fails later.
+    /// Removes pieces that were stored up to `limit` and that are not kept, or only tells of them. `is_kept`
+    /// runs in the piece's turn.
     pub(crate) fn sweep(
         &self,
-        kept: &HashSet<BlobHash>,
-        limit: SystemTime,
-        is_dry: bool,
-        removed: &mut HashMap<BlobHash, u64>,
-    ) -> io::Result<Collected> {
-        let mut swept = Collected::default();
-        for folder in fs::read_dir(self.folder.join("pieces"))? {
-            for file in fs::read_dir(folder?.path())? {
-                let file = file?;
-                let Ok(hash) = file.file_name().to_string_lossy().parse::<BlobHash>() else {
-                    // Not a piece, so not ours to remove.
-                    continue;
-                };
-                if kept.contains(&hash) {
-                    continue;
-                }
+        is_kept: &dyn Fn(&BlobHash) -> io::Result<bool>,
+        (limit, is_dry): (SystemTime, bool),
+        tell: &mut dyn FnMut(Swept),
+    ) -> io::Result<()> {
+        let mut from = vec![PIECE];
+        loop {
+            let page = self.segments.scan(&from, &[PIECE + 1], PAGE)?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
+            from = [last, &[0][..]].concat();
+            for (_, hash) in page.iter().filter_map(|(key, _)| split_key(key)) {
                 let _turn = self.turn(&hash);
-                // Under the lock: the piece may have been stored again.
-                let Ok(found) = file.metadata() else { continue };
-                if found.modified()? > limit {
-                    continue;
+                let is_pinned = lock(&self.pinned).as_ref().is_some_and(|all| all.contains(&hash));
+                if !is_pinned && !is_kept(&hash)? {
+                    self.remove_if_old(&hash, unix_ns(limit), is_dry)?.map(&mut *tell);
                 }
-                if !is_dry {
-                    fs::remove_file(file.path())?;
-                    self.count_bytes(found.len(), AtomicU64::fetch_sub);
-                    removed.insert(hash, found.len());
-                }
-                swept.pieces += 1;
-                swept.bytes += found.len();
             }
         }
-        Ok(swept)
+    }
+
+    fn remove_if_old(
+        &self,
+        hash: &BlobHash,
+        limit_ns: u64,
+        is_dry: bool,
+    ) -> io::Result<Option<Swept>> {
+        let key = key(PIECE, hash);
+        let Some(entry) = self.segments.get(&key)? else { return Ok(None) };
+        let (last_ns, _) = self.age(hash, &entry)?;
+        // The last unwritten renewal may have been of this piece.
+        let unwritten_ns = self.unwritten_ns.load(Ordering::Relaxed);
+        if last_ns.max(unwritten_ns.min(last_ns.saturating_add(RENEWAL_NS))) > limit_ns {
+            return Ok(None);
+        }
+        if !is_dry {
+            self.segments.delete(&state_key(hash))?;
+            self.segments.delete(&key)?;
+        }
+        Ok(Some(Swept {
+            bytes: entry.body_bytes.into(),
+            share: decode::<PieceMeta>(&entry)?.share,
+        }))
     }
 }

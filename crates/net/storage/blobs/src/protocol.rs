@@ -11,7 +11,7 @@ use net_node::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::record::Record;
-use crate::{BlobError, BlobHash, Pressure};
+use crate::{BlobError, BlobHash, Pressure, ScrubStatus};
 
 /// The service of nodes that store things for the mesh, by which others find them.
 pub(crate) const STORAGE: &str = "net.storage";
@@ -25,6 +25,10 @@ pub(crate) const PAGE: usize = 256;
 
 /// An answer.
 pub(crate) type BlobResult<T> = Result<T, BlobError>;
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// Store a piece.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -139,6 +143,12 @@ pub struct Usage {
     /// Whether some team has used its share of the room, or was refused in the last two hours.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_full_share: bool,
+    /// Blobs whose copy on this node is damaged, and not repaired yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub damaged_blobs: u64,
+    /// Its scrub.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scrub: ScrubStatus,
 }
 
 /// A blob that is kept.
@@ -152,8 +162,11 @@ pub struct BlobInfo {
     pub is_folder: bool,
     /// The names that keep it, each with the number of nodes that are to store the blob.
     pub names: BTreeMap<String, usize>,
-    /// Node ids of the nodes that store the blob.
+    /// Node ids of the nodes that have a sound copy, as far as they know.
     pub nodes: Vec<u64>,
+    /// Node ids of the nodes whose copy is damaged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<u64>,
     /// When each name was last given, Unix milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub named_ms: BTreeMap<String, u64>,

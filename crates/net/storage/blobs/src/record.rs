@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use net_wire::schema::Wire;
+use net_wire::{DecodeError, record};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAX_BLOB_NAME_BYTES, MAX_BLOB_NAMES, MAX_BLOB_REPLICAS, MAX_BLOB_TEAM_BYTES};
@@ -33,9 +36,72 @@ pub(crate) struct Record {
     /// The team that its copies count for: the team that has given it its first name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) team: Option<String>,
+    /// Whether the node that has this record lacks pieces of the blob, or cannot read them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_damaged: bool,
+}
+
+record! {
+    /// A [`Name`] on disk.
+    pub struct StoredName {
+        /// The name.
+        pub name: String [MAX_BLOB_NAME_BYTES],
+        /// Its copies.
+        pub replicas: u32,
+        /// When they were set.
+        pub changed_ms: u64,
+    }
+
+    /// A [`Record`] on disk. Its key has the hash.
+    pub struct StoredRecord {
+        /// Bytes of its data.
+        pub bytes: u64,
+        /// Whether it is a folder.
+        pub is_folder: bool,
+        /// Whether it is a single piece.
+        pub is_data: bool,
+        /// Whether this copy is damaged.
+        pub is_damaged: bool,
+        /// Its names, in order.
+        pub names: Vec<StoredName> [MAX_BLOB_NAMES],
+        /// Its team.
+        pub team: Option<String> [MAX_BLOB_TEAM_BYTES],
+    }
 }
 
 impl Record {
+    pub(crate) fn encode(&self) -> Bytes {
+        let Self { bytes, is_folder, is_data, is_damaged, .. } = *self;
+        let stored = |(name, state): (&String, &Name)| StoredName {
+            name: name.clone(),
+            replicas: state.replicas as u32,
+            changed_ms: state.changed_ms,
+        };
+        let (names, team) = (self.names.iter().map(stored).collect(), self.team.clone());
+        StoredRecord { bytes, is_folder, is_data, is_damaged, names, team }.to_bytes()
+    }
+
+    pub(crate) fn decode(hash: BlobHash, value: Bytes) -> Result<Self, DecodeError> {
+        let StoredRecord { bytes, is_folder, is_data, is_damaged, names, team } =
+            Wire::from_bytes(value)?;
+        let name = |StoredName { name, replicas, changed_ms }| {
+            (name, Name { replicas: replicas as usize, changed_ms })
+        };
+        let names = names.into_iter().map(name).collect();
+        Ok(Self { hash, bytes, is_folder, is_data, names, team, is_damaged })
+    }
+
+    /// A hash of all that holders compare. The team may differ between them.
+    pub(crate) fn digest(&self) -> u64 {
+        let compared = Self { team: None, ..self.clone() }.encode();
+        xxhash_rust::xxh3::xxh3_64(&[&self.hash.0, &compared[..]].concat())
+    }
+
+    /// Whether the node that has this record counts as a holder of the blob.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.wanted() > 0 && !self.is_damaged
+    }
+
     /// Nodes that are to store the blob; 0 if nothing keeps it.
     pub(crate) fn wanted(&self) -> usize {
         self.names.values().map(|name| name.replicas).max().unwrap_or(0)
@@ -107,7 +173,17 @@ mod tests {
             is_data: false,
             names,
             team: None,
+            is_damaged: false,
         }
+    }
+
+    #[test]
+    fn a_stored_record_is_pinned() {
+        let names = BTreeMap::from([("n".to_owned(), Name { replicas: 3, changed_ms: 5 })]);
+        let record =
+            Record { bytes: 9, is_data: true, team: Some("t".to_owned()), ..record(names) };
+        assert_eq!(record.encode()[..], [9, 0, 1, 0, 1, 1, b'n', 3, 5, 1, 1, b't']);
+        assert_eq!(Record::decode(record.hash, record.encode()), Ok(record));
     }
 
     fn names() -> impl Strategy<Value = BTreeMap<String, Name>> {

@@ -3,25 +3,27 @@
 //! Invariants: of the nodes that have a blob, the one that ranks first for it has others copy it, so that they
 //! do not all do so at once. Copies on a node in maintenance are not replaced, even while it is away.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::iter;
 use net_node::{NodeId, sort_by_rank};
 use net_reconcile::Task;
 use tokio::time::Instant;
 
-use crate::peers::Peers;
-use crate::protocol::Collect;
+use crate::groups::{Due, Finding, Groups, fingerprint};
+use crate::peers::{ANSWER_TIME, ASKED, Peers};
+use crate::protocol::{BlobResult, Collect, PAGE};
 use crate::record::Record;
 use crate::store::{Store, unix_ms};
+use crate::totals::Totals;
 use crate::{BlobError, BlobHash, Pressure, overflow};
 
 /// Time between two looks at the blobs of this node.
 const INTERVAL: Duration = Duration::from_secs(20);
-/// Looks in which copies are missing before others are made. A node that starts again is not replaced.
-const PATIENCE: u32 = 3;
 /// Looks between two collections: an hour.
 const COLLECTION: u32 = 180;
 /// The same while the room is almost used up: ten minutes.
@@ -33,15 +35,17 @@ const SHORT_UNKEPT_TIME: Duration = Duration::from_secs(3_600);
 /// Restores missing copies and removes unused blobs.
 pub(crate) struct Repair {
     peers: Arc<Peers>,
-    /// The number of looks in which copies of a blob were missing.
-    short: BTreeMap<BlobHash, u32>,
+    groups: Groups,
+    /// The digests of the other nodes that answered in the last look.
+    digests: BTreeMap<NodeId, Vec<u64>>,
     next: Instant,
     looks: u32,
 }
 
 impl Repair {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        Self { peers, short: BTreeMap::new(), next: Instant::now() + INTERVAL, looks: 0 }
+        let (groups, digests) = Default::default();
+        Self { peers, groups, digests, next: Instant::now() + INTERVAL, looks: 0 }
     }
 }
 
@@ -52,8 +56,9 @@ impl Task for Repair {
             return wait;
         }
         self.looks = self.looks.wrapping_add(1);
-        let is_thorough = self.looks.is_multiple_of(COLLECTION);
-        scan(&self.peers, &mut self.short, is_thorough).await;
+        if let Err(error) = self.look().await {
+            tracing::warn!(target: "net::blobs", %error, "cannot check the copies of blobs");
+        }
         if let Err(error) = tidy(&self.peers, self.looks).await {
             tracing::warn!(target: "net::blobs", %error, "pieces that nothing keeps are not removed");
         }
@@ -82,141 +87,194 @@ async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
     Ok(())
 }
 
-/// The nodes that have a blob, and how many have it that are away for a maintenance. These do not say what they
-/// have: each counts as if it had every blob. A copy that is missing for another reason is made after the
-/// maintenance.
-struct Holders {
-    present: Vec<NodeId>,
+/// The nodes during one look.
+struct Nodes {
+    /// The others that answer and take new copies.
+    willing: Vec<NodeId>,
+    /// Nodes that are away for a maintenance. Each counts as if it had every blob, so a copy that is missing
+    /// for another reason is made after the maintenance.
     resting: usize,
 }
 
-/// Looks at all blobs of this node, and at all their pieces if it `is_thorough`. `short` has the number of
-/// looks in which copies of a blob were missing. Ends early if the mesh is frozen and something is to be done.
-async fn scan(peers: &Peers, short: &mut BTreeMap<BlobHash, u32>, is_thorough: bool) {
-    let mut after = None;
-    loop {
-        let page = peers.store.records(after);
-        let Some(last) = page.last() else { return };
-        after = Some(last.hash);
-        let blobs: Vec<BlobHash> = page.iter().map(|record| record.hash).collect();
-        let mut holders = vec![vec![peers.own()]; blobs.len()];
-        let conditions = peers.reconciler.conditions();
-        let resting = conditions.nodes.keys().filter(|node| conditions.is_in_maintenance(**node));
-        let mut resting: BTreeSet<NodeId> = resting.copied().collect();
-        for (node, answer) in peers.ask_others::<_, Vec<Option<Record>>>("known", &blobs).await {
-            if answer.is_ok() {
-                resting.remove(&NodeId(node));
-            }
-            for (at, theirs) in answer.into_iter().flatten().enumerate().take(blobs.len()) {
-                let Some(theirs) = theirs.filter(|theirs| theirs.hash == blobs[at]) else {
-                    continue;
-                };
-                if theirs.wanted() > 0 {
-                    holders[at].push(NodeId(node));
+impl Repair {
+    /// Asks the other nodes for the digests that have changed.
+    async fn update_digests(&mut self) {
+        let (peers, mut known) = (&self.peers, std::mem::take(&mut self.digests));
+        let others = peers.others(&BlobHash([0; 32])).into_iter();
+        let others: Vec<_> =
+            others.map(|node| (node, known.remove(&node).unwrap_or_default())).collect();
+        let ask = |(node, known): (NodeId, Vec<u64>)| async move {
+            let asked = fingerprint(known.iter().copied());
+            let new: Option<Vec<u64>> =
+                peers.ask(node, "digests", &asked, ANSWER_TIME).await.ok()?;
+            Some((node, new.unwrap_or(known)))
+        };
+        let answers: Vec<_> = iter(others).map(ask).buffer_unordered(ASKED).collect().await;
+        self.digests = answers.into_iter().flatten().collect();
+    }
+
+    fn nodes(&self) -> Nodes {
+        let conditions = self.peers.reconciler.conditions();
+        let is_away = |node: &NodeId| *node != self.peers.own() && !self.digests.contains_key(node);
+        let away = conditions.nodes.keys().filter(|node| is_away(node));
+        Nodes {
+            willing: self
+                .digests
+                .keys()
+                .copied()
+                .filter(|node| conditions.takes_work(*node))
+                .collect(),
+            resting: away.filter(|node| conditions.is_in_maintenance(**node)).count(),
+        }
+    }
+
+    /// Looks at the blobs of the groups in which something has changed.
+    async fn look(&mut self) -> BlobResult<()> {
+        self.update_digests().await;
+        let (peers, nodes) = (self.peers.clone(), self.nodes());
+        let own = peers.store.segments.totals(Totals::all_digests);
+        let context =
+            fingerprint(nodes.willing.iter().map(|node| node.0).chain([nodes.resting as u64]));
+        let due = self.groups.due(&own, &self.digests, context);
+        let (mut page, mut findings) = (Vec::new(), BTreeMap::new());
+        for due in &due {
+            let (group, mut after) = (due.group, None);
+            loop {
+                let records = peers.store.run(move |store| store.records_of(group, after)).await?;
+                after = records.last().filter(|_| records.len() == PAGE).map(|last| last.hash);
+                // Small groups share a question to the other nodes.
+                if page.len() + records.len() > PAGE {
+                    self.check(std::mem::take(&mut page), &nodes, &mut findings).await?;
                 }
-                if let Err(error) = peers.store.run(move |store| store.merge(&theirs)).await {
-                    tracing::warn!(target: "net::blobs", %error, "names of a blob are not taken over");
+                page.extend(
+                    records
+                        .into_iter()
+                        .filter(|record| record.wanted() > 0)
+                        .map(|record| (record, *due)),
+                );
+                if after.is_none() {
+                    break;
                 }
             }
         }
-        resting.remove(&peers.own());
-        for (blob, present) in blobs.into_iter().zip(holders) {
-            if is_thorough {
-                match restore(peers, blob).await {
-                    Ok(RepairOutcome::Frozen) => return,
-                    Ok(RepairOutcome::Done) => {}
-                    Err(error) => {
-                        tracing::warn!(target: "net::blobs", %blob, %error, "a blob is damaged on this node");
+        self.check(page, &nodes, &mut findings).await?;
+        for due in due {
+            self.groups.note(due, findings.remove(&due.group).unwrap_or(Finding::Settled));
+        }
+        Ok(())
+    }
+
+    /// Compares blobs with the other nodes, and repairs them. Keeps the worst finding of each group.
+    async fn check(
+        &self,
+        page: Vec<(Record, Due)>,
+        nodes: &Nodes,
+        findings: &mut BTreeMap<u32, Finding>,
+    ) -> BlobResult<()> {
+        if page.is_empty() {
+            return Ok(());
+        }
+        let (peers, blobs) =
+            (&self.peers, page.iter().map(|(record, _)| record.hash).collect::<Vec<_>>());
+        let asked = self.digests.keys().copied().collect();
+        let answers = peers.ask_each::<_, Vec<Option<Record>>>(asked, "known", &blobs).await;
+        let is_unsure = answers.iter().any(|(_, answer)| answer.is_err());
+        for (at, (mut record, due)) in page.into_iter().enumerate() {
+            let mut holders = Vec::new();
+            for (node, known) in &answers {
+                let theirs = known.as_ref().ok().and_then(|known| known.get(at)?.as_ref());
+                let Some(theirs) = theirs.filter(|theirs| theirs.hash == record.hash) else {
+                    continue;
+                };
+                holders.extend(theirs.is_copy().then_some(NodeId(*node)));
+                if theirs.check().is_ok() && record.merge(theirs) {
+                    let theirs = theirs.clone();
+                    if let Err(error) = peers.store.run(move |store| store.merge(&theirs)).await {
+                        tracing::warn!(target: "net::blobs", %error, "names of a blob are not taken over");
                     }
                 }
             }
-            match tend(peers, blob, Holders { present, resting: resting.len() }, short).await {
-                Ok(RepairOutcome::Frozen) => return,
-                Ok(RepairOutcome::Done) => {}
-                Err(error) => {
-                    tracing::warn!(target: "net::blobs", %blob, %error, "a blob has too few copies");
+            let finding = match (is_unsure, due.is_overdue) {
+                (true, false) => Finding::Pending,
+                (true, true) => {
+                    tend(peers, record, holders, nodes, true).await.max(Finding::Failed)
                 }
-            }
+                (false, is_overdue) => tend(peers, record, holders, nodes, is_overdue).await,
+            };
+            let worst = findings.entry(due.group).or_insert(finding);
+            *worst = finding.max(*worst);
         }
+        Ok(())
     }
-}
-
-/// What came of a look at a blob.
-enum RepairOutcome {
-    /// What was due was done.
-    Done,
-    /// Something is due, and the mesh is frozen.
-    Frozen,
 }
 
 /// Does something for a blob, unless the mesh is frozen.
 async fn act(
     peers: &Peers,
-    what: &str,
+    (what, reason): (&str, &str),
     blob: BlobHash,
-    reason: &str,
-    work: impl Future<Output = Result<(), BlobError>>,
-) -> Result<RepairOutcome, BlobError> {
+    work: impl Future<Output = BlobResult<()>>,
+) -> Finding {
     let Some(begun) = peers.reconciler.begin(what, &format!("blob {blob}"), reason) else {
-        return Ok(RepairOutcome::Frozen);
+        return Finding::Pending;
     };
     let done = work.await;
     begun.end(done.as_ref().copied().map_err(ToString::to_string));
-    done.map(|()| RepairOutcome::Done)
+    let Err(error) = done else { return Finding::Settled };
+    tracing::warn!(target: "net::blobs", %blob, %error, reason, "cannot {what}");
+    Finding::Failed
 }
 
-/// Copies pieces again that this node has lost.
-async fn restore(peers: &Peers, blob: BlobHash) -> Result<RepairOutcome, BlobError> {
-    let Some(record) = peers.store.record(&blob).filter(|record| record.wanted() > 0) else {
-        return Ok(RepairOutcome::Done);
-    };
-    if peers.store.run(move |store| store.is_whole(blob)).await? {
-        return Ok(RepairOutcome::Done);
-    }
-    // The lost pieces still count for their team.
+/// Copies the pieces of a damaged blob again.
+pub(crate) async fn restore(peers: &Peers, record: Record) -> Finding {
+    // The damaged pieces still count for their team.
     let record = Record { team: None, ..record };
     let work = async { peers.complete(&record, &AtomicU64::new(0)).await.map(drop) };
-    act(peers, "restore blob", blob, "this node has lost pieces of it", work).await
+    act(peers, ("restore blob", "its copy on this node is damaged"), record.hash, work).await
 }
 
-/// Copies a blob if it is on too few nodes for too long.
+/// Repairs this node's copy of a blob, or copies the blob if it is on too few nodes. `holders` are the other
+/// nodes with a sound copy.
 async fn tend(
     peers: &Peers,
-    blob: BlobHash,
-    holders: Holders,
-    short: &mut BTreeMap<BlobHash, u32>,
-) -> Result<RepairOutcome, BlobError> {
-    let Some(record) = peers.store.record(&blob).filter(|record| record.wanted() > 0) else {
-        short.remove(&blob);
-        return Ok(RepairOutcome::Done);
-    };
-    let Holders { present, resting } = holders;
-    let mut ranks = present.clone();
-    sort_by_rank(&mut ranks, &blob.0);
-    let conditions = peers.reconciler.conditions();
-    let nodes = peers.nodes(&blob);
-    let able = nodes.iter().filter(|id| present.contains(id) || conditions.takes_work(**id));
-    let needed = record.wanted().min(able.count() + resting);
-    if present.len() + resting >= needed || ranks.first() != Some(&peers.own()) {
-        short.remove(&blob);
-        return Ok(RepairOutcome::Done);
+    record: Record,
+    mut holders: Vec<NodeId>,
+    nodes: &Nodes,
+    is_overdue: bool,
+) -> Finding {
+    if record.wanted() == 0 {
+        return Finding::Settled;
     }
-    let looks = short.entry(blob).or_default();
-    *looks += 1;
+    if record.is_damaged {
+        return restore(peers, record).await;
+    }
+    holders.push(peers.own());
+    sort_by_rank(&mut holders, &record.hash.0);
+    let further = nodes.willing.iter().filter(|node| !holders.contains(node)).count();
+    let needed = record.wanted().min(holders.len() + further + nodes.resting);
+    if holders.len() + nodes.resting >= needed || holders.first() != Some(&peers.own()) {
+        return Finding::Settled;
+    }
     // A single copy is lost with its disk.
-    if *looks < PATIENCE && present.len() > 1 {
-        return Ok(RepairOutcome::Done);
+    if !is_overdue && holders.len() > 1 {
+        return Finding::Pending;
     }
-    let reason = format!("it has {} of {needed} copies", present.len());
+    let reason = format!("it has {} of {needed} copies", holders.len());
     let work = async {
-        let (_, fault) = peers.spread(&record, present, &AtomicU64::new(0)).await;
-        fault.map_or(Ok(()), Err)
+        // The page may be old by now, and a copy must not bring a released name back.
+        let blob = record.hash;
+        let now = peers.store.run(move |store| store.record(&blob)).await?;
+        let Some(record) = now.filter(Record::is_copy) else { return Ok(()) };
+        let (held, fault) = peers.spread(&record, holders, &AtomicU64::new(0)).await;
+        let (have, need) = (held.len(), record.wanted().min(needed - nodes.resting));
+        match have >= need {
+            true => Ok(()),
+            false => {
+                Err(fault.unwrap_or(BlobError::TooFewReplicas { have, need, why: String::new() }))
+            }
+        }
     };
-    let done = act(peers, "copy blob", blob, &reason, work).await;
-    if !matches!(done, Ok(RepairOutcome::Frozen)) {
-        short.remove(&blob);
-    }
-    done
+    act(peers, ("copy blob", &reason), record.hash, work).await
 }
 
 #[cfg(test)]
@@ -269,9 +327,9 @@ mod tests {
             let nodes = apart.into_iter().collect();
             let conditions = Conditions { nodes, ..Conditions::default() };
             storage.peers.reconciler.set_conditions(conditions);
-            let mut short = BTreeMap::new();
-            for _ in 0..PATIENCE {
-                scan(&storage.peers, &mut short, false).await;
+            let mut repair = Repair::new(storage.peers.clone());
+            for _ in 0..crate::groups::PATIENCE {
+                repair.look().await.unwrap();
             }
             storage.blobs().info(stored.hash).await.unwrap().unwrap().nodes.len()
         };

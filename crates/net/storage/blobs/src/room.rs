@@ -7,12 +7,12 @@ use crate::Usage;
 
 /// Below this multiple of what counts as almost full, the node is short of room.
 const SHORT: u64 = 4;
-/// Files take whole blocks.
-const BLOCK_BYTES: u64 = 4 << 10;
+/// Bytes of the frames and the entries of a piece and of a record, rounded up.
+const ENTRY_BYTES: u64 = 512;
 
-/// What a piece takes of the disk. One block stands for its record, so that small blobs count in full.
+/// What a piece takes of the disk. It includes a record, so that small blobs count in full.
 pub fn on_disk(piece_bytes: u64) -> u64 {
-    piece_bytes.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES
+    piece_bytes + ENTRY_BYTES
 }
 
 impl Usage {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::blobs::Blobs;
+use crate::groups::fingerprint;
 use crate::limits::MAX_ASKED_PIECES;
 use crate::peers::Peers;
 use crate::protocol::{
@@ -21,8 +22,10 @@ use crate::protocol::{
 };
 use crate::record::Record;
 use crate::repair::Repair;
+use crate::scrub::Scrub;
 use crate::shares::Charge;
 use crate::store::{Store, unix_ms};
+use crate::totals::Totals;
 use crate::{
     Access, Admission, BlobError, BlobHash, Collected, Members, Reserved, Teams, Usage, gateway,
 };
@@ -37,7 +40,7 @@ pub struct BlobStorage {
     served: Mutex<Vec<Served>>,
     #[cfg(test)]
     pub(crate) peers: Arc<Peers>,
-    repair: Mutex<Option<Running>>,
+    tasks: Mutex<Vec<Running>>,
 }
 
 fn refused(error: ServeError) -> BlobError {
@@ -57,8 +60,7 @@ pub struct StorageOptions {
     pub members: Option<Members>,
     /// Bytes that blobs may use. By default all of the disk but a reserve.
     pub capacity_bytes: Option<u64>,
-    /// The room that blobs share with a database and with logs on the same disk. With it, a start reads the
-    /// size of each piece.
+    /// The room that blobs share with a database and with logs on the same disk.
     pub room: Option<net_disk::Room>,
     /// Whether blobs move to other nodes that say the same while [`Pressure`](crate::Pressure) is high.
     pub overflows: bool,
@@ -143,7 +145,10 @@ impl BlobStorage {
             served,
             #[cfg(test)]
             peers: peers.clone(),
-            repair: Mutex::new(Some(reconciler.run(Repair::new(peers)))),
+            tasks: Mutex::new(vec![
+                reconciler.run(Scrub::new(peers.clone())),
+                reconciler.run(Repair::new(peers)),
+            ]),
         })
     }
 
@@ -155,7 +160,7 @@ impl BlobStorage {
     /// Stores nothing more for others.
     pub fn stop(&self) {
         lock(&self.served).clear();
-        lock(&self.repair).take();
+        lock(&self.tasks).clear();
     }
 }
 
@@ -222,12 +227,14 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         });
     let service =
         on(service, peers, ("known", Access::Manage), async |peers, blobs: Vec<BlobHash>| {
-            let known = blobs.iter().take(PAGE).map(|blob| peers.store.record(blob));
-            Ok(known.collect::<Vec<Option<Record>>>())
+            let known = move |store: &Store| {
+                blobs.iter().take(PAGE).map(|blob| store.record(blob)).collect()
+            };
+            peers.store.run::<Vec<Option<Record>>>(known).await
         });
     let service =
         on(service, peers, ("records", Access::Manage), async |peers, after: Option<BlobHash>| {
-            Ok(peers.store.records(after))
+            peers.store.run(move |store| store.records(after)).await
         });
     let service =
         on(service, peers, ("release", Access::Member), async |peers, release: Release| {
@@ -242,6 +249,15 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         on(service, peers, ("collect", Access::Manage), async |peers, collect: Collect| {
             peers.store.run(move |store| store.collect(collect, unix_ms())).await
         });
+    // The caller has digests with this fingerprint. Only different ones are sent.
+    let service = on(service, peers, ("digests", Access::Member), async |peers, known: u64| {
+        let digests = peers.store.segments.totals(Totals::all_digests);
+        Ok((fingerprint(digests.iter().copied()) != known).then_some(digests))
+    });
+    let service = on(service, peers, ("scrub", Access::Manage), async |peers, (): ()| {
+        peers.store.scrub.start();
+        Ok(())
+    });
     on(service, peers, ("usage", Access::Manage), async |peers, (): ()| {
         peers.store.run(Store::usage).await
     })
@@ -273,6 +289,10 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
         });
     let service = on(service, peers, ("usage-all", Access::Manage), async |peers, (): ()| {
         Ok::<NodeResults<Usage>, _>(peers.ask_all("usage", &()).await)
+    });
+    let service = on(service, peers, ("scrub-all", Access::Manage), async |peers, (): ()| {
+        peers.settle().await;
+        Ok::<NodeResults<()>, _>(peers.ask_all("scrub", &()).await)
     });
     let keeping = peers.clone();
     service.server_stream(

@@ -6,25 +6,17 @@
 //! A team may store for others, as workers do. Each of these others gets a part of that team's share by the
 //! same rule, so a name that a client states can only limit the client.
 //!
-//! ```text
-//! DIR/shares/HASH      named by the hash of a team's name; the hashes of its pieces, 32 bytes each
-//! DIR/shares/HASH.N    the same for one part of its share
-//! ```
-//!
-//! These files are not synced for each piece. After a power failure the newest pieces may count for no team.
-//!
 //! Invariant: a team stays within its share, also with parallel uploads.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use net_disk::{Growth, Pending, Room, TeamId};
 use net_types::lock_for_disk;
+use net_wire::DecodeError;
+use net_wire::schema::{Input, Wire};
 
 use crate::BlobHash;
 use crate::limits::{MAX_BLOB_SHARE_PARTS, MAX_PIECE_BYTES};
@@ -42,27 +34,21 @@ pub(crate) fn on_behalf(own: &str, other: &str) -> String {
     format!("{own}{FOR}{other}")
 }
 
-/// A team's share, or a part of it. Its text is the name of its file.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct ShareId {
+/// A team's share, or a part of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ShareId {
     team: TeamId,
-    part: Option<u16>,
+    part: Option<u32>,
 }
 
-impl ShareId {
-    fn parse(text: &str) -> Option<Self> {
-        let id = |text: &str| text.parse().ok().map(|BlobHash(hash)| TeamId(hash));
-        let Some((team, part)) = text.split_once('.') else {
-            return Some(Self { team: id(text)?, part: None });
-        };
-        Some(Self { team: id(team)?, part: Some(part.parse().ok()?) })
+impl Wire for ShareId {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.team.0);
+        self.part.put(out);
     }
-}
 
-impl fmt::Display for ShareId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", BlobHash(self.team.0))?;
-        self.part.map_or(Ok(()), |part| write!(f, ".{part}"))
+    fn take(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { team: TeamId(input.array()?), part: Wire::take(input)? })
     }
 }
 
@@ -90,7 +76,7 @@ impl Charge {
         };
         let [low, high, ..] = TeamId::of(&self.team).0;
         let part = u16::from_le_bytes([low, high]) % MAX_BLOB_SHARE_PARTS;
-        ShareId { team: TeamId::of(own), part: Some(part) }
+        ShareId { team: TeamId::of(own), part: Some(part.into()) }
     }
 }
 
@@ -108,14 +94,13 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// What the pieces in each file take [`on_disk`].
+/// What the pieces in each share take [`on_disk`].
 type Sums = BTreeMap<ShareId, u64>;
 
 /// The pieces of each team on this node.
 pub(crate) struct Shares {
-    folder: PathBuf,
     pub(crate) room: Room,
-    /// Also held while a file changes.
+    /// With the pieces that are being written.
     sums: Mutex<Sums>,
 }
 
@@ -128,19 +113,10 @@ impl Drop for Shares {
 }
 
 impl Shares {
-    /// Counts the pieces that are still there.
-    pub(crate) fn open(folder: &Path, pieces: &Pieces, room: Room) -> io::Result<Self> {
-        let shares = Self { folder: folder.join("shares"), room, sums: Mutex::default() };
-        fs::create_dir_all(&shares.folder)?;
-        for file in fs::read_dir(&shares.folder)? {
-            let Some(id) = ShareId::parse(&file?.file_name().to_string_lossy()) else { continue };
-            let mut sum = 0;
-            shares.retain(id, pieces, |piece| {
-                pieces.len_of(piece).map(|bytes| sum += on_disk(bytes)).is_some()
-            })?;
-            shares.count(&mut lock_for_disk(&shares.sums), id, 0, sum);
-        }
-        Ok(shares)
+    /// Counts the stored pieces in a room.
+    pub(crate) fn new(sums: Sums, room: Room) -> Self {
+        sums.iter().for_each(|(id, bytes)| room.count(id.team, 0, *bytes));
+        Self { room, sums: Mutex::new(sums) }
     }
 
     /// Notes that some pieces of a share had `before` bytes, and have `now`.
@@ -170,33 +146,6 @@ impl Shares {
             Some(_) => within(sums.get(&id).copied().unwrap_or(0), left).map(drop),
             None => Ok(()),
         }
-    }
-
-    /// Drops pieces from the file of a team.
-    fn retain(
-        &self,
-        id: ShareId,
-        pieces: &Pieces,
-        mut is_kept: impl FnMut(&BlobHash) -> bool,
-    ) -> io::Result<()> {
-        let path = self.folder.join(id.to_string());
-        let all = match fs::read(&path) {
-            // The team's first piece is being written.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            all => all?,
-        };
-        let hashes = all.as_chunks().0.iter().filter(|hash| is_kept(&BlobHash(**hash)));
-        let kept: Vec<u8> = hashes.flatten().copied().collect();
-        let written = match kept.len() {
-            0 => fs::remove_file(path),
-            len if len == all.len() => Ok(()),
-            _ => pieces.stage(&kept).and_then(|new| fs::rename(new, path)),
-        };
-        // A node must start on a full disk. The next start drops these pieces again.
-        if let Err(error) = written {
-            tracing::warn!(target: "net::blobs", %error, "cannot shorten the list of a team's pieces");
-        }
-        Ok(())
     }
 
     /// Counts so many bytes more for a team, if they fit. `free` reads the bytes that are free for teams.
@@ -232,35 +181,17 @@ impl Shares {
     ) -> Result<(), Refusal> {
         let (id, more) = (charge.id(), on_disk(bytes.len() as u64));
         let pending = self.reserve(charge, more, free)?;
-        let is_new = pieces.put(hash, bytes);
+        let is_new = pieces.put(hash, bytes, Some(id));
         drop(pending);
-        let mut sums = lock_for_disk(&self.sums);
         if !matches!(is_new, Ok(true)) {
-            self.count(&mut sums, id, more, 0);
-            return Ok(is_new.map(drop)?);
+            self.release(id, bytes.len() as u64);
         }
-        let path = self.folder.join(id.to_string());
-        Ok(File::options().create(true).append(true).open(path)?.write_all(&hash.0)?)
+        Ok(is_new.map(drop)?)
     }
 
-    /// Gives back the room of pieces that were removed. Each comes with its bytes.
-    pub(crate) fn release(
-        &self,
-        pieces: &Pieces,
-        mut removed: HashMap<BlobHash, u64>,
-    ) -> io::Result<()> {
-        let teams: Vec<ShareId> = lock_for_disk(&self.sums).keys().copied().collect();
-        for id in teams {
-            if removed.is_empty() {
-                break;
-            }
-            let (mut sums, mut freed) = (lock_for_disk(&self.sums), 0);
-            self.retain(id, pieces, |piece| {
-                removed.remove(piece).map(|bytes| freed += on_disk(bytes)).is_none()
-            })?;
-            self.count(&mut sums, id, freed, 0);
-        }
-        Ok(())
+    /// Gives back the room of a piece with so many bytes.
+    pub(crate) fn release(&self, id: ShareId, piece_bytes: u64) {
+        self.count(&mut lock_for_disk(&self.sums), id, on_disk(piece_bytes), 0);
     }
 
     /// Whether some team has no room for one more piece, or was refused lately.

@@ -147,9 +147,11 @@ fn an_object_whose_contents_are_lost_is_an_error_before_the_answer_begins() {
         succeeds(&mut command);
     };
     run("s3.create_bucket(Bucket='films')\ns3.put_object(Bucket='films', Key='a', Body=b'a')");
-    let pieces = folder.path().join("node/blobs/pieces");
-    for file in std::fs::read_dir(pieces).unwrap() {
-        std::fs::remove_dir_all(file.unwrap().path()).unwrap();
+    let files = std::fs::read_dir(folder.path().join("node/blobs")).unwrap();
+    for path in files.map(|file| file.unwrap().path()) {
+        if path.extension().is_some_and(|ending| ending == "seg") {
+            std::fs::remove_file(path).unwrap();
+        }
     }
     run("try: s3.get_object(Bucket='films', Key='a')\n\
          except ClientError as error: assert error.response['ResponseMetadata']['HTTPStatusCode'] == 500\n\

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use aspen_kv::{Header, TableId};
-use aspen_lsm::Writer;
+use net_lsm::Writer;
 use net_types::{lock, lock_for_disk};
 
 use super::error::StoreError;

@@ -5,7 +5,7 @@ use std::io;
 use aspen_api::Level;
 use aspen_kv::StateError;
 use aspen_kv::snapshot::RestoreError;
-use aspen_lsm::TreeError;
+use net_lsm::TreeError;
 use thiserror::Error;
 
 /// Why the state cannot be opened, read or written.

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use aspen_api::Level;
 use aspen_kv::{Header, View, Watchers, load_header};
-use aspen_lsm::{Tree, TreeOptions, WrittenBytes};
 use net_disk::Disk;
 use net_disk::limits::DISK_RESERVE_SHARE;
 use net_log::EntryId;
+use net_lsm::{Tree, TreeOptions, WrittenBytes};
 use net_types::lock;
 use tokio::sync::Notify;
 

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 
 use aspen_api::kv::Order;
 use aspen_kv::{ReadTables, TableId, WriteTables};
-use aspen_lsm::{Row as FileRow, Rows as FileRows, TreeError, View};
+use net_lsm::{Row as FileRow, Rows as FileRows, TreeError, View};
 
 use super::layer::{Changes, Layer, Row};
 use super::row_key::RowKey;
@@ -115,7 +115,11 @@ impl StoreTables {
         let layers = [Some(&self.newest), self.frozen.as_ref()].into_iter().flatten();
         let layers = layers.map(|layer| layer.range(table, from, to, order)).collect();
         let end = to.map_or_else(|| vec![table as u8 + 1], |to| file_key(table, to));
-        let files = self.files.rows(&file_key(table, from), Some(&end), order)?;
+        let direction = match order {
+            Order::Ascending => net_lsm::Order::Ascending,
+            Order::Descending => net_lsm::Order::Descending,
+        };
+        let files = self.files.rows(&file_key(table, from), Some(&end), direction)?;
         Ok(Rows { layers, files: Some(files), head: None, order, passed: 0, range: None })
     }
 
@@ -322,9 +326,9 @@ mod tests {
 
     use std::sync::Arc;
 
-    use aspen_lsm::{Tree, TreeOptions};
     use bytes::Bytes;
     use net_disk::{Disk, MemoryDisk};
+    use net_lsm::{Tree, TreeOptions};
 
     use super::*;
 
@@ -340,7 +344,7 @@ mod tests {
     /// A queue in files on a disk.
     fn queue(disk: &MemoryDisk) -> StoreTables {
         let tree = Tree::open(Arc::new(disk.clone()), TreeOptions::default()).unwrap();
-        let fill = |files: &mut aspen_lsm::Writer<'_>| {
+        let fill = |files: &mut net_lsm::Writer<'_>| {
             (0..ROWS).try_for_each(|n| {
                 files.put(&file_key(TableId::Expiry, &n.to_be_bytes()), Some(&[]))
             })

@@ -90,7 +90,18 @@ Examples:
         #[arg(long)]
         dry_run: bool,
     },
-    /// Show how much each node stores, and the space on its disk
+    /// Have each node read all its blobs now, and repair damaged ones from other copies. Nodes do so themselves
+    /// once a week, at a low pace
+    #[command(after_help = "\
+Examples:
+  net-mesh blob scrub                           \"blob status\" shows how far the nodes are
+  net-mesh blob scrub --wait                    fails if a blob is lost, and lists the lost blobs")]
+    Scrub {
+        /// Wait for the end, and show the result. After Ctrl-C the nodes continue
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Show how much each node stores, the space on its disk, damaged copies, and its last scrub
     #[command(after_help = "\
 Examples:
   net-mesh blob status")]

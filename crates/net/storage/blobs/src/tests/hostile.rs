@@ -12,7 +12,8 @@ use net_node::{
 
 use crate::protocol::{BLOBS, BlobResult, Collect, Get, HOLD, STORAGE, Step, StoreCopy};
 use crate::record::{Name, Record};
-use crate::store::{Kept, Store};
+use crate::records::Kept;
+use crate::store::Store;
 use crate::tree::{Node, NodeKind, Part};
 use crate::{BlobError, BlobHash, BlobStorage, KeepOptions};
 
@@ -99,20 +100,20 @@ fn a_tree_that_names_itself_thousands_of_times_is_read_once() {
         is_data: true,
         names,
         team: None,
+        is_damaged: false,
     };
     assert_eq!(store.keep(&record).unwrap(), Kept::Now);
     assert_eq!(store.keep(&record).unwrap(), Kept::Before);
-    assert!(!store.record(&part.hash).unwrap().is_data, "others are not believed");
+    let record = store.record(&part.hash).unwrap().unwrap();
+    assert!(!record.is_data, "others are not believed");
     store.collect(Collect { age_ms: 0, is_dry: false }, 2).unwrap();
-    assert!(store.is_whole(part.hash).unwrap());
+    assert!(store.is_whole(&record).unwrap());
     drop(store);
 
-    // A cut record costs its names, and no data.
-    let path = folder.path().join(format!("records/{}.json", part.hash));
-    std::fs::write(path, "{").unwrap();
+    // A cut index costs nothing.
+    std::fs::write(folder.path().join("manifest"), "{").unwrap();
     let store = Store::open(NodeId(1), folder.path(), None, None, false).unwrap();
-    let record = store.record(&part.hash).unwrap();
-    assert_eq!((record.bytes, record.wanted()), (part.bytes, 1));
+    assert_eq!(store.record(&part.hash).unwrap(), Some(record));
     let empty = vec![Part { bytes: 0, ..part }; 2];
     let node = Node { kind: NodeKind::Data, children: empty };
     assert!(Node::decode(node.seal().1).is_err(), "a tree without end has no bytes");

@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use crate::BlobHash;
 use crate::protocol::{Collect, Release};
 use crate::record::{Name, Record};
-use crate::store::{Kept, Store};
+use crate::records::Kept;
+use crate::store::Store;
 use crate::tree::{Builder, Part};
 
 const STORES: usize = 5;
@@ -80,6 +81,11 @@ impl Model {
         self.stores[at].as_ref().unwrap()
     }
 
+    fn is_whole(&self, at: usize, blob: BlobHash) -> bool {
+        let (store, record) = (self.store(at), self.store(at).record(&blob).unwrap().unwrap());
+        store.walk(&record, &mut |hash| Ok(store.pieces.get(hash)?.is_some())).unwrap().is_empty()
+    }
+
     /// Copies what is missing from any other store, as [`crate::peers::Peers::complete`] does.
     fn hold(&self, at: usize, record: &Record) -> bool {
         loop {
@@ -109,6 +115,7 @@ impl Model {
             is_data: false,
             names,
             team: None,
+            is_damaged: false,
         };
         assert!(self.hold(at, &record));
         let mut held = vec![at];
@@ -140,11 +147,11 @@ impl Model {
     fn move_copy(&mut self) {
         let Some(blob) = self.any() else { return };
         let holders = self.confirmed[&blob].clone();
-        let target = (0..STORES).find(|at| self.store(*at).record(&blob).is_none());
+        let target = (0..STORES).find(|at| self.store(*at).record(&blob).unwrap().is_none());
         let Some((target, from)) = target.zip(holders.first().copied()) else { return };
-        let record = self.store(from).record(&blob).unwrap();
+        let record = self.store(from).record(&blob).unwrap().unwrap();
         assert!(self.hold(target, &record));
-        assert!(self.store(from).give_up(&record).unwrap());
+        assert!(self.store(from).forget(&record).unwrap());
         let holders = self.confirmed.get_mut(&blob).unwrap();
         holders[0] = target;
         holders.sort_unstable();
@@ -169,7 +176,7 @@ impl Model {
                 self.confirmed.remove(&blob);
                 continue;
             };
-            let record = self.store(*holder).record(&blob).unwrap();
+            let record = self.store(*holder).record(&blob).unwrap().unwrap();
             assert!(self.hold(at, &record), "{blob} was on {holders:?} too");
             self.confirmed.get_mut(&blob).unwrap().push(at);
         }
@@ -191,7 +198,7 @@ impl Model {
         }
         if let Some(blob) = self.any() {
             for holder in &self.confirmed[&blob] {
-                assert!(self.store(*holder).is_whole(blob).unwrap(), "{blob} on {holder}");
+                assert!(self.is_whole(*holder, blob), "{blob} on {holder}");
             }
         }
     }
@@ -201,7 +208,7 @@ fn run(seed: u64, steps: usize) {
     let mut model = Model::new(seed);
     (0..steps).for_each(|_| model.step());
     for (blob, holders) in &model.confirmed {
-        assert!(holders.iter().all(|at| model.store(*at).is_whole(*blob).unwrap()));
+        assert!(holders.iter().all(|at| model.is_whole(*at, *blob)));
     }
 }
 

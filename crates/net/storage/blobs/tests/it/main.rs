@@ -3,6 +3,7 @@
 
 mod folders;
 mod mesh;
+mod scrubs;
 mod shares;
 mod sharing;
 mod sweeps;

@@ -67,3 +67,20 @@ pub(crate) fn noise(seed: u64, len: usize) -> Vec<u8> {
     };
     (0..len.div_ceil(8)).flat_map(|_| next()).take(len).collect()
 }
+
+/// Changes a bit of these bytes on a node's disk.
+pub(crate) fn damage(place: &std::path::Path, bytes: &[u8]) {
+    use std::os::unix::fs::FileExt;
+    let files = std::fs::read_dir(place).unwrap().map(|file| file.unwrap().path());
+    let find = |path: PathBuf| {
+        let at = std::fs::read(&path).ok()?.windows(bytes.len()).position(|part| part == bytes)?;
+        Some((path, at as u64))
+    };
+    let (path, at) = files.into_iter().find_map(find).unwrap();
+    std::fs::File::options()
+        .write(true)
+        .open(path)
+        .unwrap()
+        .write_all_at(&[bytes[0] ^ 1], at)
+        .unwrap();
+}

@@ -1,24 +1,16 @@
 //! Blobs on several nodes.
 
 use std::io::Cursor;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use net_blobs::{BlobError, BlobHash, Blobs, KeepOptions};
 
-use crate::mesh::{Mesh, noise};
+use crate::mesh::{Mesh, damage, noise};
 
 async fn read(blobs: &Blobs, hash: BlobHash) -> Vec<u8> {
     let mut bytes = Vec::new();
     blobs.get(hash, &mut bytes).await.unwrap();
     bytes
-}
-
-/// The files of all pieces that a node stores.
-fn pieces(place: &Path) -> Vec<PathBuf> {
-    let folders = std::fs::read_dir(place.join("pieces")).unwrap();
-    let files = folders.flat_map(|folder| std::fs::read_dir(folder.unwrap().path()).unwrap());
-    files.map(|file| file.unwrap().path()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,10 +53,8 @@ async fn damaged_pieces_never_reach_a_reader() {
     let bytes = noise(2, 6_000_000);
     let options = KeepOptions { replicas: 2, ..KeepOptions::named("a") };
     let stored = mesh.blobs(0).put(Cursor::new(bytes.clone()), &options).await.unwrap();
-    for piece in pieces(&mesh.place(0)) {
-        let mut damaged = std::fs::read(&piece).unwrap();
-        damaged[0] ^= 1;
-        std::fs::write(piece, damaged).unwrap();
+    for at in [0, 3_000_000, 5_999_000] {
+        damage(&mesh.place(0), &bytes[at..at + 32]);
     }
     // Through the damaged node, and through a node without the blob.
     assert!(read(mesh.blobs(0), stored.hash).await == bytes);

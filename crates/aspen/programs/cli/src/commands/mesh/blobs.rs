@@ -23,6 +23,7 @@ fn rights(command: &BlobCommand) -> Rights {
         BlobCommand::Ls
         | BlobCommand::Unpin { .. }
         | BlobCommand::Gc { .. }
+        | BlobCommand::Scrub { .. }
         | BlobCommand::Status => Rights::Manage,
     }
 }

@@ -7,8 +7,8 @@ use aspen_api::cluster::HealthStatus;
 use aspen_api::kv::Consistency;
 use aspen_api::service::Guard;
 use aspen_kv::TableId;
-use aspen_lsm::{Tree, TreeError, TreeOptions};
 use net_disk::Disk;
+use net_lsm::{Tree, TreeError, TreeOptions};
 
 use super::run::in_world;
 use super::world::{NODES, World};

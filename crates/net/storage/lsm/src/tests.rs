@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use aspen_api::kv::Order;
+use crate::Order;
 use bytes::Bytes;
 use net_disk::crash::{CrashDisk, Faults};
 use net_disk::{Disk, MemoryDisk};

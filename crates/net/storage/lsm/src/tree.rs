@@ -112,6 +112,12 @@ impl Tree {
         })
     }
 
+    /// Gives up the map in a folder, for a caller that can build it again. The next [`Self::open`] finds an
+    /// empty map, and [`Self::tidy`] removes the old files.
+    pub fn discard(disk: &dyn Disk) -> Result<(), TreeError> {
+        disk.remove(NAME).and_then(|()| disk.sync_dir()).map_err(TreeError::io(NAME))
+    }
+
     /// Removes files that the manifest does not name: a crash left them behind. For the start, before
     /// anything is written.
     pub fn tidy(&self) -> Result<(), TreeError> {

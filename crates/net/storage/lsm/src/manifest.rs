@@ -4,13 +4,13 @@
 //! manifest  `ASPENLSM` · version u32 = 2 · record · xxh3-64 of all before
 //! ```
 //!
-//! Integers of the frame are little-endian; the record has the encoding of `aspen_api::codec`. Invariant:
+//! Integers of the frame are little-endian; the record has the encoding of `net_wire::schema`. Invariant:
 //! the manifest is replaced as a whole, and names only files that are durable.
 
-use aspen_api::codec::Wire;
-use aspen_api::record;
 use bytes::Bytes;
 use net_disk::Disk;
+use net_wire::record;
+use net_wire::schema::Wire;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::TreeError;

@@ -1,11 +1,18 @@
 //! The rows of several runs as one sequence. Invariant: of the rows of a key the newest is shown, once.
 
-use aspen_api::kv::Order;
-
 use crate::block::Row;
 use crate::error::TreeError;
 use crate::sst::Position;
 use crate::view::{Run, View};
+
+/// The direction of a scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// From the lowest key.
+    Ascending,
+    /// From the highest key.
+    Descending,
+}
 
 /// Rows of a range of keys.
 pub struct Rows {

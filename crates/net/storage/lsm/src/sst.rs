@@ -9,16 +9,16 @@
 
 use std::sync::{Arc, OnceLock};
 
-use aspen_api::limits::MAX_TREE_KEY_BYTES;
-use aspen_api::record;
 use bytes::Bytes;
 use net_disk::{Disk, DiskFile};
+use net_wire::record;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::block::{Block, BlockWriter, Row, place};
 use crate::cache::BlockCache;
 use crate::error::TreeError;
 use crate::filter;
+use crate::limits::MAX_TREE_KEY_BYTES;
 
 /// Bytes after which a block ends: what one read of the medium brings anyway.
 const BLOCK_BYTES: usize = 4 << 10;

@@ -4,3 +4,5 @@
 pub const MAX_TREE_FILES: usize = 1 << 20;
 /// Bytes of the note that a manifest carries: the members of a cluster, with their addresses.
 pub const MAX_TREE_NOTE_BYTES: usize = 1 << 20;
+/// Bytes of a key. The manifest has two keys of each file.
+pub const MAX_TREE_KEY_BYTES: usize = 2_592;

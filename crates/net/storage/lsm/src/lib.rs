@@ -29,6 +29,6 @@ mod view;
 
 pub use block::Row;
 pub use error::TreeError;
-pub use merge::Rows;
+pub use merge::{Order, Rows};
 pub use tree::{Tree, TreeOptions, Writer, WrittenBytes};
 pub use view::View;

@@ -1,0 +1,116 @@
+//! `blob scrub`: has all nodes read their blobs, and tells what they have found.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use net_blobs::{BlobError, Blobs, Progress, Usage};
+use net_node::NodeId;
+use serde_json::{Value, json};
+
+use super::{fault, watch};
+use crate::{Column, Exit, Failure, Printer};
+
+const COLUMNS: &[Column] = &[
+    ("NODE", "node"),
+    ("BLOBS", "blobs"),
+    ("BYTES", "bytes"),
+    ("DAMAGED", "damaged"),
+    ("REPAIRED", "repaired"),
+    ("LOST", "lost"),
+    ("FAULT", "fault"),
+];
+/// Time between two questions how far the nodes are.
+const LOOK: Duration = Duration::from_millis(250);
+
+type Usages = BTreeMap<NodeId, Result<Usage, BlobError>>;
+
+pub(super) async fn run(
+    blobs: &Blobs,
+    progress: &Progress,
+    waits: bool,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let begun = blobs.scrub().await?;
+    let mut faults: BTreeMap<_, _> =
+        begun.iter().filter_map(|(node, begun)| Some((*node, begun.clone().err()?))).collect();
+    if !waits {
+        let count = begun.len() - faults.len();
+        printer.note(&format!(
+            "{count} nodes read their blobs; \"blob status\" shows how far they are"
+        ));
+        return ensure_all(&faults);
+    }
+    let usages = watch(printer, progress, wait(blobs, progress)).await?;
+    faults.extend(usages.iter().filter_map(|(node, usage)| Some((*node, usage.clone().err()?))));
+    let is_damaged = usages.values().flatten().any(|usage| usage.damaged_blobs > 0);
+    let mut damaged = if is_damaged { blobs.list().await?.0 } else { Vec::new() };
+    damaged.retain(|blob| !blob.damaged.is_empty());
+    // A silent node may have a sound copy.
+    let lost: Vec<_> =
+        damaged.iter().filter(|blob| blob.nodes.is_empty() && faults.is_empty()).collect();
+    let row = |(node, usage): (&NodeId, &Result<Usage, BlobError>)| match (faults.get(node), usage)
+    {
+        (Some(error), _) | (None, Err(error)) => fault(*node, error),
+        (None, Ok(Usage { scrub, .. })) => json!({
+            "node": node.to_string(),
+            "blobs": scrub.blobs,
+            "bytes": scrub.bytes,
+            "damaged": scrub.damaged,
+            "repaired": scrub.repaired,
+            "lost": lost.iter().filter(|blob| blob.damaged.contains(&node.0)).count(),
+        }),
+    };
+    let rows: Value = usages.iter().map(row).collect();
+    // With --json, a failure is the only document.
+    if !printer.is_json() || damaged.is_empty() && faults.is_empty() {
+        printer.table(&rows, COLUMNS)?;
+    }
+    ensure_all(&faults)?;
+    let line = |blob: &&net_blobs::BlobInfo| {
+        format!("\n  {}  {}", blob.hash, blob.names.keys().cloned().collect::<Vec<_>>().join(", "))
+    };
+    match (lost.len(), damaged.len()) {
+        (0, 0) => Ok(()),
+        (0, count) => Err(Failure::other(format!(
+            "{count} blobs still have a damaged copy beside a sound one. The nodes keep trying to repair them; \
+             their logs say why they cannot"
+        ))),
+        (count, _) => Err(Failure::other(format!(
+            "{count} blobs are lost: no node has a sound copy. Store them again, or release them with \
+             \"blob unpin\":{}",
+            lost.iter().map(line).collect::<String>()
+        ))),
+    }
+}
+
+fn ensure_all(faults: &BTreeMap<NodeId, BlobError>) -> Result<(), Failure> {
+    let Some((node, error)) = faults.first_key_value() else { return Ok(()) };
+    let text = format!("the blobs of {} nodes were not read. Node {node}: {error}", faults.len());
+    Err(Failure::new(Exit::Timeout, text))
+}
+
+/// Waits until no node that answers runs a scrub.
+async fn wait(blobs: &Blobs, progress: &Progress) -> Result<Usages, BlobError> {
+    loop {
+        let usages = blobs.usage().await?;
+        let known = || usages.values().flatten();
+        progress.total.store(known().map(|usage| usage.bytes).sum(), Ordering::Relaxed);
+        progress.done.store(known().map(|usage| usage.scrub.bytes).sum(), Ordering::Relaxed);
+        if known().all(|usage| !usage.scrub.is_running) {
+            return Ok(usages);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// The scrub of a node in a few words.
+pub(super) fn summary(usage: &Usage) -> String {
+    let ago =
+        |ended_ms: u64| Duration::from_millis(net_node::wall_clock().0.saturating_sub(ended_ms));
+    match (usage.scrub.is_running, usage.scrub.ended_ms) {
+        (true, _) => format!("at {} of {} blobs", usage.scrub.blobs, usage.blobs),
+        (false, Some(ended_ms)) => format!("{} ago", indicatif::HumanDuration(ago(ended_ms))),
+        (false, None) => "never".to_owned(),
+    }
+}

@@ -1,0 +1,82 @@
+//! Removes the pieces that no named blob needs.
+//!
+//! Invariant: a piece of a recorded blob is never removed. A record is either complete before the collection
+//! begins, and is then marked, or it pins its pieces.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use net_types::lock_for_disk;
+
+use crate::pieces::Swept;
+use crate::protocol::{BlobResult, Collect, Collected};
+use crate::record::Record;
+use crate::segments::Thoroughness;
+use crate::store::{RELEASED_MS, Store};
+use crate::{BlobError, BlobHash, Pressure};
+
+impl Store {
+    /// Removes pieces that no kept blob needs. Uploads continue meanwhile.
+    pub(crate) fn collect(&self, collect: Collect, now_ms: u64) -> BlobResult<Collected> {
+        let _alone = lock_for_disk(&self.collecting);
+        let recording = self.turn.write().unwrap_or_else(PoisonError::into_inner);
+        self.pieces.set_collecting(true);
+        drop(recording);
+        let swept = self.mark(collect, now_ms).and_then(|marked| self.sweep(&marked, collect));
+        self.pieces.set_collecting(false);
+        self.report_bytes();
+        if !collect.is_dry && swept.is_ok() {
+            let usage = self.usage()?;
+            let is_tight = usage.needs_room() || usage.pressure > Pressure::Low;
+            let thoroughness = if is_tight { Thoroughness::Tight } else { Thoroughness::Usual };
+            self.checked(self.segments.sync().and_then(|()| self.segments.tend(thoroughness)))?;
+        }
+        swept
+    }
+
+    /// The pieces of all kept blobs that have a tree. Other blobs need no memory: their piece has the hash of
+    /// their record. Also forgets records that were released long ago.
+    fn mark(&self, collect: Collect, now_ms: u64) -> BlobResult<HashSet<BlobHash>> {
+        let mut marked = HashSet::new();
+        self.for_each_record(|record| {
+            if record.wanted() > 0 && !record.is_data {
+                let missing = self.walk(&record, &mut |hash| {
+                    marked.insert(*hash);
+                    Ok(true)
+                })?;
+                // The pieces below a lost node are unknown until it is copied again.
+                if !missing.is_empty() {
+                    return Err(BlobError::Incomplete(record.hash));
+                }
+            } else if !collect.is_dry && is_over(&record, now_ms) {
+                self.forget(&record)?;
+            }
+            Ok(())
+        })?;
+        Ok(marked)
+    }
+
+    fn sweep(&self, marked: &HashSet<BlobHash>, collect: Collect) -> BlobResult<Collected> {
+        let limit = self.uploads.collectable_until(Duration::from_millis(collect.age_ms));
+        let is_kept = |hash: &BlobHash| -> io::Result<bool> {
+            Ok(marked.contains(hash) || self.load(hash)?.is_some_and(|record| record.wanted() > 0))
+        };
+        let mut collected = Collected::default();
+        let mut count = |Swept { bytes, share }| {
+            collected.pieces += 1;
+            collected.bytes += bytes;
+            if let Some(share) = share.filter(|_| !collect.is_dry) {
+                self.shares.release(share, bytes);
+            }
+        };
+        self.checked(self.pieces.sweep(&is_kept, (limit, collect.is_dry), &mut count))?;
+        Ok(collected)
+    }
+}
+
+fn is_over(record: &Record, now_ms: u64) -> bool {
+    let mut names = record.names.values();
+    names.all(|name| name.replicas == 0 && name.changed_ms.saturating_add(RELEASED_MS) < now_ms)
+}

@@ -1,0 +1,181 @@
+//! The map against a model, through crashes, failed writes and damage.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::io::ErrorKind;
+
+use net_disk::MemoryDisk;
+use net_disk::crash::{CrashDisk, Faults};
+
+use super::*;
+use crate::BlobHash;
+use crate::pieces::PieceMeta;
+use crate::totals::{Change, PIECE, key};
+
+const SIZES: Sizes = Sizes { segment_bytes: 2_000, unindexed_changes: 5 };
+const KEYS: u64 = 12;
+
+/// The body of each key.
+type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn name(number: u64) -> Vec<u8> {
+    key(PIECE, &BlobHash([number as u8; 32]))
+}
+
+fn open(disk: &(impl Disk + Clone)) -> io::Result<Segments> {
+    Segments::open(Arc::new(disk.clone()), SIZES, 7)
+}
+
+fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
+    use net_wire::schema::Wire;
+    map.set(&name(number), &PieceMeta { stored_ns: number, share: None }.to_bytes(), body)
+}
+
+/// All that the map has. Checks its sums too.
+fn contents(map: &Segments) -> Model {
+    let (entries, mut totals) =
+        (map.scan(&[1], &[u8::MAX], usize::MAX).unwrap(), Totals::default());
+    let mut live = BTreeMap::<u64, u64>::new();
+    for (key, entry) in &entries {
+        totals.count(key, entry, Change::Added);
+        *live.entry(entry.segment).or_default() += entry.frame_bytes(key);
+    }
+    assert_eq!(map.totals(Totals::clone), totals);
+    let fills = lock_for_disk(&map.writer).fills.clone().into_values();
+    let fills = fills.filter(|fill| fill.live_bytes > 0).map(|fill| (fill.number, fill.live_bytes));
+    assert_eq!(fills.collect::<BTreeMap<_, _>>(), live);
+    let body = |key: &[u8]| map.read(key).unwrap().unwrap().1.unwrap().to_vec();
+    entries.into_iter().map(|(key, _)| (key.clone(), body(&key))).collect()
+}
+
+/// Runs 120 random steps, or until one fails. Returns the states since the last sync: a crash must leave one.
+fn work(disk: &CrashDisk, seed: u64) -> (Vec<Model>, bool) {
+    let mut states = vec![Model::new()];
+    let Ok(map) = open(disk) else { return (states, false) };
+    for step in 0..120_u64 {
+        let random = xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), seed);
+        let (number, mut model) = ((random >> 8) % KEYS, states[states.len() - 1].clone());
+        let done = match random % 10 {
+            0..5 => {
+                let body = vec![step as u8; (random >> 16) as usize % 900];
+                model.insert(name(number), body.clone());
+                set(&map, number, &body)
+            }
+            5..7 => {
+                model.remove(&name(number));
+                map.delete(&name(number))
+            }
+            7..9 => map.sync().map(|()| states.clear()),
+            _ => map.tend(Thoroughness::Usual),
+        };
+        states.push(model);
+        if done.is_err() {
+            return (states, false);
+        }
+    }
+    assert_eq!(states.last(), Some(&contents(&map)));
+    (states, true)
+}
+
+#[test]
+fn a_crash_at_any_write_keeps_a_state_since_the_last_sync() {
+    for seed in 0..2 {
+        for allowed in 0.. {
+            let disk = CrashDisk::new(seed * 10_000 + allowed);
+            disk.set_faults(Faults { fail_after: Some((allowed, ErrorKind::Other)) });
+            let (states, is_done) = work(&disk, seed);
+            let after = disk.crash();
+            let map = open(&after).unwrap();
+            let found = contents(&map);
+            assert!(states.contains(&found), "seed {seed}, {allowed} writes");
+            // A second crash loses nothing that the first start has shown.
+            assert_eq!(contents(&open(&after.crash()).unwrap()), found);
+            if is_done {
+                assert!(allowed > 200, "only {allowed} writes");
+                break;
+            }
+        }
+    }
+}
+
+/// A map in which each key has been written once, and whose index has all of them.
+fn filled(disk: &CrashDisk) -> (Segments, Model) {
+    let map = open(disk).unwrap();
+    (0..KEYS).for_each(|number| set(&map, number, &[number as u8; 700]).unwrap());
+    map.checkpoint(&mut lock_for_disk(&map.writer)).unwrap();
+    let model = contents(&map);
+    (map, model)
+}
+
+#[test]
+fn a_damaged_or_missing_file_of_the_index_loses_nothing() {
+    let disk = CrashDisk::new(1);
+    let (_, model) = filled(&disk);
+    for file in disk.list().unwrap().iter().filter(|name| parse_name(name).is_none()) {
+        for is_missing in [false, true] {
+            let disk = disk.crash();
+            match is_missing {
+                true => disk.remove(file).unwrap(),
+                false => disk.damage(file, |bytes| bytes[20] ^= 1),
+            }
+            let map = open(&disk).unwrap();
+            if map.scan(&[1], &[u8::MAX], usize::MAX).is_err() {
+                assert!(map.get(&name(0)).is_err() && map.take_due());
+                map.tend(Thoroughness::Light).unwrap();
+            }
+            assert_eq!(contents(&map), model, "{file}");
+        }
+    }
+}
+
+#[test]
+fn a_compaction_moves_damaged_frames_too() {
+    let disk = CrashDisk::new(1);
+    let (map, mut model) = filled(&disk);
+    let first = disk.list().unwrap().into_iter().find(|name| parse_name(name).is_some()).unwrap();
+    disk.damage(&first, |bytes| bytes[3] ^= 1);
+    map.delete(&name(1)).unwrap();
+    model.remove(&name(1));
+    map.tend(Thoroughness::Usual).unwrap();
+    assert!(disk.open(&first).is_err());
+    assert_eq!(contents(&map), model);
+}
+
+#[test]
+fn nothing_is_written_after_a_failed_sync() {
+    let disk = CrashDisk::new(1);
+    let (map, _) = filled(&disk);
+    set(&map, 0, b"new").unwrap();
+    disk.set_faults(Faults { fail_after: Some((0, ErrorKind::Other)) });
+    assert!(map.sync().is_err());
+    disk.set_faults(Faults::default());
+    assert!(map.sync().is_err() && set(&map, 1, b"").is_err());
+    assert!(map.read(&name(2)).unwrap().is_some());
+}
+
+#[test]
+fn a_full_disk_loses_nothing_and_deletions_make_room() {
+    let disk = MemoryDisk::of_size(40_000);
+    let map = open(&disk).unwrap();
+    let other = disk.create("other", 6_000).unwrap();
+    let count = (0..).take_while(|number| set(&map, *number, &[1; 900]).is_ok()).count() as u64;
+    map.sync().unwrap();
+    drop(map);
+    let map = open(&disk).unwrap();
+    assert_eq!(contents(&map).len() as u64, count);
+    // The reserve that blobs leave.
+    other.set_len(0).unwrap();
+    (0..count).for_each(|number| map.delete(&name(number)).unwrap());
+    map.tend(Thoroughness::Tight).unwrap();
+    assert!(disk.usage().unwrap().available_bytes > 30_000);
+}
+
+#[test]
+fn one_sync_serves_all_changes_before_it() {
+    let disk = CrashDisk::new(1);
+    let map = open(&disk).unwrap();
+    (0..3).for_each(|number| set(&map, number, b"").unwrap());
+    let before = disk.syncs();
+    (0..3).for_each(|_| map.sync().unwrap());
+    assert_eq!(disk.syncs(), before + 1);
+}

@@ -1,0 +1,61 @@
+//! Damage on disks is found and repaired.
+
+use std::io::Cursor;
+use std::time::Duration;
+
+use net_blobs::{BlobHash, Blobs, KeepOptions, Usage};
+
+use crate::mesh::{Mesh, damage, noise};
+
+/// Runs a scrub on all nodes to its end.
+async fn scrub(blobs: &Blobs) -> Vec<Usage> {
+    assert!(blobs.scrub().await.unwrap().values().all(Result::is_ok));
+    loop {
+        let usages: Vec<_> =
+            blobs.usage().await.unwrap().into_values().map(Result::unwrap).collect();
+        if usages.iter().all(|usage| !usage.scrub.is_running) {
+            return usages;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn put(mesh: &Mesh, bytes: &[u8], replicas: usize) -> BlobHash {
+    let options = KeepOptions { replicas, ..KeepOptions::named("a") };
+    mesh.blobs(0).put(Cursor::new(bytes.to_vec()), &options).await.unwrap().hash
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_repairs_each_node_from_the_pieces_that_others_still_have() {
+    let mut mesh = Mesh::start(2).await;
+    let bytes = noise(1, 6_000_000);
+    let blob = put(&mesh, &bytes, 2).await;
+    damage(&mesh.place(0), &bytes[..64]);
+    damage(&mesh.place(1), &bytes[bytes.len() - 64..]);
+    for Usage { scrub, damaged_blobs, .. } in scrub(mesh.blobs(0)).await {
+        assert_eq!((scrub.blobs, scrub.damaged, scrub.repaired, damaged_blobs), (1, 1, 1, 0));
+        assert!(scrub.ended_ms.is_some());
+    }
+    mesh.stop(1).await;
+    let mut read = Vec::new();
+    mesh.blobs(0).get(blob, &mut read).await.unwrap();
+    assert!(read == bytes);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_copy_does_not_count_until_the_blob_is_stored_again() {
+    let mesh = Mesh::start(1).await;
+    let (blobs, [read, unread]) = (mesh.blobs(0), [noise(1, 999), noise(3, 999)]);
+    let hashes = [put(&mesh, &read, 1).await, put(&mesh, &unread, 1).await];
+    let copies = async |blob| {
+        let info = blobs.info(blob).await.unwrap().unwrap();
+        (info.nodes.len(), info.damaged.len())
+    };
+    [&read, &unread].into_iter().for_each(|bytes| damage(&mesh.place(0), bytes));
+    assert!(blobs.get(hashes[0], &mut Vec::new()).await.is_err());
+    assert_eq!([copies(hashes[0]).await, copies(hashes[1]).await], [(0, 1), (1, 0)]);
+    let usage = scrub(blobs).await[0];
+    assert_eq!((usage.scrub.damaged, usage.scrub.repaired, usage.damaged_blobs), (2, 0, 2));
+    put(&mesh, &unread, 1).await;
+    assert_eq!([copies(hashes[0]).await, copies(hashes[1]).await], [(0, 1), (1, 0)]);
+}

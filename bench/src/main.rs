@@ -200,13 +200,19 @@ const MEASUREMENTS: &[Measurement] = &[
         run: dns::hot_name,
     },
     Measurement {
-        name: "s3-put-64k",
-        about: "S3 objects of 64 KiB stored, 16 clients; MB/s, beside s3s-fs",
-        run: objects::put_small,
+        name: "s3-million",
+        about: "one node with 1,000,000 S3 objects of 1 KiB: disk, CPU and memory at rest, and its start",
+        run: objects::million::run,
     },
     Measurement {
+        name: "s3-put-1k",
+        about: "S3 objects of 1 KiB stored, 16 clients; MB/s, beside SeaweedFS",
+        run: objects::put_tiny,
+    },
+    Measurement { name: "s3-put-64k", about: "the same with 64 KiB", run: objects::put_small },
+    Measurement {
         name: "s3-get-64k",
-        about: "the same read, 16 clients; MB/s, beside s3s-fs",
+        about: "S3 objects of 64 KiB read, 16 clients; MB/s, beside s3s-fs",
         run: objects::get_small,
     },
     Measurement {

@@ -1,9 +1,12 @@
-//! The S3 door with 16 clients, beside s3s-fs, which keeps objects as plain files.
+//! The S3 door with 16 clients, beside SeaweedFS for small uploads, and else beside s3s-fs, which keeps objects
+//! as plain files.
 //!
-//! Each object of ours is synced to the disk before the answer; s3s-fs leaves that to the system.
+//! Each object of ours is synced to the disk before the answer; both peers leave that to the system.
+
+pub(crate) mod million;
 
 use std::io::{BufRead, BufReader, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -15,6 +18,7 @@ use crate::measure::{Outcome, Plan, Series};
 use crate::peers::node_program;
 
 const CLIENTS: usize = 16;
+const TINY: usize = 1 << 10;
 const SMALL: usize = 64 << 10;
 const LARGE: usize = 64 << 20;
 const BUCKET: &str = "bench";
@@ -26,7 +30,7 @@ struct Server {
     child: Child,
     bucket: Bucket,
     credentials: Credentials,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Drop for Server {
@@ -46,21 +50,33 @@ fn field(line: &str, name: &str) -> Option<String> {
     Some(rest.split_whitespace().next()?.to_owned())
 }
 
+/// Starts a node, and returns it with the address of its S3 door.
+fn start_node(folder: &Path) -> (Child, String) {
+    let mut node = Command::new(node_program());
+    node.args(["--http-port", "0", "--s3-port", "0", "--data-dir"]).arg(folder);
+    let mut child = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let (told, heard) = std::sync::mpsc::channel();
+    // Read to its end, so that the node can write.
+    std::thread::spawn(move || {
+        lines.map_while(Result::ok).filter_map(|line| field(&line, "s3")).for_each(|place| {
+            let _ = told.send(place);
+        });
+    });
+    (child, format!("http://{}", heard.recv().unwrap()))
+}
+
+/// A peer's program: in the folder `servers` of the build, or on the path.
+fn peer_program(name: &str) -> PathBuf {
+    let here = std::env::current_exe().unwrap();
+    let mut near = here.ancestors().map(|folder| folder.join("servers/bin").join(name));
+    near.find(|program| program.is_file()).unwrap_or(PathBuf::from(name))
+}
+
 impl Server {
     fn ours() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let mut node = Command::new(node_program());
-        node.args(["--http-port", "0", "--s3-port", "0", "--data-dir"]).arg(folder.path());
-        let mut child = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let (told, heard) = std::sync::mpsc::channel();
-        // Read to its end, so that the node can write.
-        std::thread::spawn(move || {
-            lines.map_while(Result::ok).filter_map(|line| field(&line, "s3")).for_each(|place| {
-                let _ = told.send(place);
-            });
-        });
-        let url = format!("http://{}", heard.recv().unwrap());
+        let (child, url) = start_node(folder.path());
         while !folder.path().join("cluster-ticket.txt").exists() {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -70,20 +86,38 @@ impl Server {
         let key = String::from_utf8(key.stdout).unwrap().replace('\n', " ");
         let [id, secret] =
             ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| field(&key, name).unwrap());
-        Self {
-            child,
-            bucket: bucket(&url),
-            credentials: Credentials::new(id, secret),
-            _folder: folder,
+        Self { child, bucket: bucket(&url), credentials: Credentials::new(id, secret), folder }
+    }
+
+    /// Kills our node and starts it again.
+    fn restart(&mut self) {
+        self.child.kill().and_then(|()| self.child.wait()).unwrap();
+        let (child, url) = start_node(self.folder.path());
+        (self.child, self.bucket) = (child, bucket(&url));
+    }
+
+    /// It listens on its usual ports, since it has nine of them.
+    fn seaweed() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let child = Command::new(peer_program("weed"))
+            .args(["server", "-s3", "-ip=127.0.0.1", "-master.telemetry=false", "-volume.max=16"])
+            .args(["-master.volumeSizeLimitMB=1024", "-dir"])
+            .arg(folder.path())
+            .envs([("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("install SeaweedFS first: `micromamba install -c conda-forge seaweedfs`");
+        while std::net::TcpStream::connect("127.0.0.1:8333").is_err() {
+            std::thread::sleep(Duration::from_millis(20));
         }
+        let (bucket, credentials) = (bucket("http://127.0.0.1:8333"), Credentials::new("a", "b"));
+        Self { child, bucket, credentials, folder }
     }
 
     fn s3s_fs() -> Self {
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-        let here = std::env::current_exe().unwrap();
-        let mut near = here.ancestors().map(|folder| folder.join("servers/bin/s3s-fs"));
-        let program = near.find(|program| program.is_file()).unwrap_or(PathBuf::from("s3s-fs"));
-        let child = Command::new(program)
+        let child = Command::new(peer_program("s3s-fs"))
             .args([
                 "--host",
                 "127.0.0.1",
@@ -103,12 +137,7 @@ impl Server {
             std::thread::sleep(Duration::from_millis(20));
         }
         let url = format!("http://127.0.0.1:{port}");
-        Self {
-            child,
-            bucket: bucket(&url),
-            credentials: Credentials::new("a", "b"),
-            _folder: folder,
-        }
+        Self { child, bucket: bucket(&url), credentials: Credentials::new("a", "b"), folder }
     }
 
     fn make_bucket(&self) {
@@ -165,9 +194,14 @@ impl Server {
 }
 
 fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
-    let (ours, base) = (Server::ours(), Server::s3s_fs());
+    let (base, base_name) = match is_put && bytes <= SMALL {
+        true => (Server::seaweed(), "SeaweedFS"),
+        false => (Server::s3s_fs(), "s3s-fs"),
+    };
+    let ours = Server::ours();
     [&ours, &base].into_iter().for_each(Server::make_bucket);
-    if !is_put {
+    // Reads need the objects, and SeaweedFS creates its volumes with the first upload.
+    if !is_put || bytes <= SMALL {
         for server in [&ours, &base] {
             server.load(bytes, true, Duration::from_millis(1));
         }
@@ -179,7 +213,11 @@ fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
         n += done;
         theirs.push(base.load(bytes, is_put, plan.round_time).0);
     }
-    Outcome { ours: mine, base: theirs, base_name: "s3s-fs", unit: "MB/s", n, notes: Vec::new() }
+    Outcome { ours: mine, base: theirs, base_name, unit: "MB/s", n, notes: Vec::new() }
+}
+
+pub(crate) fn put_tiny(plan: &Plan) -> Outcome {
+    measure(plan, TINY, true)
 }
 
 pub(crate) fn put_small(plan: &Plan) -> Outcome {

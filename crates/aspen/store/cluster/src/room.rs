@@ -9,8 +9,8 @@ use aspen_api::codec::Wire;
 use aspen_api::kv::{TransactionOperation, WriteOperation};
 use aspen_api::{ApiError, ErrorCode, Key};
 use aspen_kv::Command;
-use net_disk::DiskUsage;
 use net_disk::limits::DISK_RESERVE_PIECES;
+use net_disk::{DiskUsage, RowLimit};
 use net_types::lock;
 
 use crate::condition::ensure;
@@ -149,19 +149,19 @@ fn adds_data(command: &Command) -> bool {
     }
 }
 
-/// Bytes that the rows of all teams may have.
+/// Bytes that the rows of teams may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowLimits {
     /// On this node's disk.
-    pub(crate) own: u64,
+    pub(crate) own: RowLimit,
     /// On the disks of a majority.
-    pub(crate) quorum: u64,
+    pub(crate) quorum: RowLimit,
 }
 
 impl Default for RowLimits {
     /// Until the first look at the disk.
     fn default() -> Self {
-        Self { own: u64::MAX, quorum: u64::MAX }
+        Self { own: RowLimit::NONE, quorum: RowLimit::NONE }
     }
 }
 

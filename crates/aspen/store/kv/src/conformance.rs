@@ -170,7 +170,7 @@ pub fn proposals(seed: u64, entries: u64) -> Vec<(Revision, Proposal)> {
             let command = random.command(index);
             // What stands in a log has been through the codec.
             let team = ["a", "b"].get(index as usize % 3).map(|name| TeamName::new(name));
-            let share = team.map(|team| Share { team, limit_bytes: 1 << 30 });
+            let share = team.map(|team| Share { team, limit_bytes: 1 << 30, least_bytes: 0 });
             let proposal =
                 Proposal { wall: None, log_time_ms, request_id, reach: None, share, command };
             let decoded = Proposal::decode(proposal.encode(), Level::TOP).expect("decode");

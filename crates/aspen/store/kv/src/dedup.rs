@@ -128,7 +128,7 @@ impl<T: WriteTables> Applier<'_, T> {
         self.row_scratch.clear();
         put_varint(id.counter, &mut self.row_scratch);
         put_varint(self.revision.0, &mut self.row_scratch);
-        match reply.size_hint() > MAX_RECORDED_REPLY_BYTES {
+        match self.ledger.drops_values || reply.size_hint() > MAX_RECORDED_REPLY_BYTES {
             true => reply.without_values().put(&mut self.row_scratch),
             false => reply.put(&mut self.row_scratch),
         }

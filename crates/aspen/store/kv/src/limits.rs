@@ -30,10 +30,10 @@ pub const SHARE_FACTOR: u64 = 4;
 pub const FULL_SHARE_FACTOR: u64 = 9;
 /// Bytes that each step of such a change may add.
 pub const FULL_SHARE_STEP_BYTES: u64 = 512;
-/// Bytes of rows, and as many of recorded replies, that each team may have however much other teams have.
-pub const SMALL_SHARE_BYTES: u64 = 1 << 20;
 /// The recorded replies of teams have one of so many parts of the limit of their rows, on top of it.
 pub const REPLY_SHARE_PARTS: u64 = 4;
+/// Rows that such a change may create for each row that it deletes: a system may leave an event and a reply.
+pub const FULL_SHARE_NEW_ROWS: u64 = 3;
 /// Bytes that a row counts beside its key and value: its place in indexes, filters and the list of changes.
 pub const ROW_OVERHEAD_BYTES: u64 = 64;
 /// Bytes of what a lease knows of its owner: the ranges of the longest token.

@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
-use aspen_api::kv::{TransactionOperation, WriteOperation};
 use aspen_api::team::TeamName;
 use aspen_api::{ApiError, ErrorCode, record};
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,8 +18,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::applier::Applier;
 use crate::layout::{Lease, decode_record};
 use crate::limits::{
-    FULL_SHARE_FACTOR, FULL_SHARE_STEP_BYTES, MAX_TEAM_LEASES, REPLY_SHARE_PARTS,
-    ROW_OVERHEAD_BYTES, SHARE_FACTOR, SMALL_SHARE_BYTES,
+    FULL_SHARE_FACTOR, FULL_SHARE_NEW_ROWS, FULL_SHARE_STEP_BYTES, MAX_TEAM_LEASES,
+    REPLY_SHARE_PARTS, ROW_OVERHEAD_BYTES, SHARE_FACTOR,
 };
 use crate::{Command, Fault, Proposal, ReadTables, Reply, Rows, TableId, View, WriteTables};
 
@@ -31,6 +30,8 @@ record! {
         pub team: TeamName,
         /// Bytes that the rows of all teams may have together.
         pub limit_bytes: u64,
+        /// Bytes that the team may have in any case, so that a neighbour or a lost node does not stop it.
+        pub least_bytes: u64,
     }
 
     /// The rows of one team, or of all teams.
@@ -97,6 +98,10 @@ pub(crate) struct Ledger {
     changed: BTreeMap<Owner, Usage>,
     /// Bytes by which keys and leases of all owners have grown.
     growth: i64,
+    /// Keys that were removed.
+    pub(crate) removed: u64,
+    /// Whether the reply is recorded without the values that it read, since its team has many replies.
+    pub(crate) drops_values: bool,
 }
 
 fn stored<T: ReadTables>(tables: &T, owner: Owner) -> Result<Usage, Fault<T>> {
@@ -111,23 +116,19 @@ impl<T: ReadTables> View<'_, T> {
     }
 }
 
-/// Whether a team may have `own` of a limit, of which all teams have `all`.
-fn fits(own: u64, all: u64, limit: u64, factor: u64) -> bool {
-    own <= SMALL_SHARE_BYTES || own <= limit.saturating_sub(all).saturating_mul(factor)
+impl Share {
+    /// Whether the team may have `own`, of which all teams have `all`, within one of so many parts of its
+    /// limits.
+    fn fits(&self, [own, all]: [u64; 2], parts: u64, factor: u64) -> bool {
+        let free = (self.limit_bytes / parts).saturating_sub(all);
+        own <= self.least_bytes / parts || own <= free.saturating_mul(factor)
+    }
 }
 
-/// The steps of both branches of a transaction. Other commands have none.
-fn steps(command: &Command) -> impl Iterator<Item = &TransactionOperation> {
-    let request = if let Command::Transact { request } = command { Some(request) } else { None };
-    request.into_iter().flat_map(|request| request.then.iter().chain(&request.otherwise))
-}
-
-fn is_deletion(step: &TransactionOperation) -> bool {
-    matches!(
-        step,
-        TransactionOperation::Write { operation: WriteOperation::Delete { .. }, .. }
-            | TransactionOperation::DeleteRange { .. }
-    )
+/// The steps that a command carries out at most.
+fn steps(command: &Command) -> u64 {
+    let Command::Transact { request } = command else { return 1 };
+    request.then.len().max(request.otherwise.len()) as u64
 }
 
 /// The state of a share.
@@ -137,16 +138,43 @@ struct Standing<'s> {
     all: Usage,
 }
 
+/// What an entry has done.
+struct Effect {
+    /// Bytes that keys and leases have grown by.
+    growth: i64,
+    /// Bytes of its recorded reply without values.
+    reply_bytes: u64,
+    /// Whether it has created no rows, or only a few for each row that it has deleted.
+    is_upkeep: bool,
+    steps: u64,
+}
+
 impl Standing<'_> {
+    /// Whether an entry stays within the share.
+    fn judge(&self, effect: &Effect) -> Result<(), ApiError> {
+        if effect.growth.saturating_add_unsigned(effect.reply_bytes) <= 0 {
+            return Ok(());
+        }
+        // Also for writes without a reply, or their rows could pay for the replies to later deletions.
+        self.ensure_replies()?;
+        match u64::try_from(effect.growth) {
+            Ok(0) | Err(_) => Ok(()),
+            Ok(growth) if effect.is_upkeep && growth <= effect.steps * FULL_SHARE_STEP_BYTES => {
+                self.ensure_bytes(growth, FULL_SHARE_FACTOR)
+            }
+            Ok(growth) => self.ensure_bytes(growth, SHARE_FACTOR),
+        }
+    }
+
     fn full(&self, what: &str) -> ApiError {
         let text = format!("the team \"{}\" has used its share of {what}", self.share.team);
         ApiError::new(ErrorCode::DiskFull, text)
     }
 
     fn ensure_bytes(&self, more: u64, factor: u64) -> Result<(), ApiError> {
-        let [own, all] = [self.own, self.all].map(|usage| usage.bytes.saturating_add(more));
+        let bytes = [self.own, self.all].map(|usage| usage.bytes.saturating_add(more));
         let free = self.share.limit_bytes.saturating_sub(self.all.bytes);
-        fits(own, all, self.share.limit_bytes, factor).then_some(()).ok_or_else(|| {
+        self.share.fits(bytes, 1, factor).then_some(()).ok_or_else(|| {
             self.full(&format!(
                 "the store: it has {} MiB, and {} MiB are free for all teams. Delete keys or other data of \
                  this team, or make the data disks larger",
@@ -156,13 +184,18 @@ impl Standing<'_> {
         })
     }
 
+    /// Whether the team's replies are within so many times their share.
+    fn has_replies_within(&self, times: u64) -> bool {
+        let bytes = [self.own, self.all].map(|usage| usage.reply_bytes / times);
+        self.share.fits(bytes, REPLY_SHARE_PARTS, SHARE_FACTOR)
+    }
+
+    /// Replies without values are small, so a team may have as much again of them.
     fn ensure_replies(&self) -> Result<(), ApiError> {
-        let limit = self.share.limit_bytes / REPLY_SHARE_PARTS;
-        let fits = fits(self.own.reply_bytes, self.all.reply_bytes, limit, SHARE_FACTOR);
-        fits.then_some(()).ok_or_else(|| {
+        self.has_replies_within(2).then_some(()).ok_or_else(|| {
             self.full(
                 "the replies that the cluster keeps for repeated requests. They end ten minutes after a \
-                 client's last write. Keep clients connected, and read large values outside of transactions",
+                 client's last write. Keep clients connected instead of starting one for each write",
             )
         })
     }
@@ -230,35 +263,35 @@ impl<T: WriteTables> Applier<'_, T> {
     ) -> Result<Result<Reply, ApiError>, Fault<T>> {
         self.ledger.payer = Some(Owner::of(&share.team));
         let (before, command) = (self.standing(share)?, &proposal.command);
-        let step_count = steps(command).count().max(1) as u64;
-        let most_bytes = step_count * 2 * ROW_OVERHEAD_BYTES + 2 * command.size_hint() as u64;
         if matches!(command, Command::LeaseGrant { .. })
             && let Err(error) = before.ensure_lease()
         {
             return Ok(Err(error));
         }
-        let replies = proposal.request_id.map_or(Ok(()), |_| before.ensure_replies());
-        if replies.is_ok() && before.ensure_bytes(most_bytes, SHARE_FACTOR).is_ok() {
+        self.ledger.drops_values = !before.has_replies_within(1);
+        let most_bytes = steps(command) * 2 * ROW_OVERHEAD_BYTES + 2 * command.size_hint() as u64;
+        if before.ensure_replies().is_ok() && before.ensure_bytes(most_bytes, SHARE_FACTOR).is_ok()
+        {
             return self.execute(proposal, budget).map(Ok);
         }
         // Only its effect tells whether the entry needs room.
         let rows = |own: &Self| own.header.key_count + own.header.lease_count;
-        let (savepoint, growth, rows_before) = (self.savepoint(), self.ledger.growth, rows(self));
+        let (savepoint, rows_before) = (self.savepoint(), rows(self));
+        (self.ledger.growth, self.ledger.removed) = (0, 0);
         let reply = self.execute(proposal, budget)?;
-        let growth = self.ledger.growth - growth;
         // The keys of a revoked lease may be removed by later entries.
-        if growth < 0 || matches!(reply, Reply::LeaseRevoke { .. }) {
+        if matches!(reply, Reply::LeaseRevoke { .. }) {
             return Ok(Ok(reply));
         }
-        // A system that removes something may leave a small row, such as an event.
-        let is_upkeep = rows(self) <= rows_before || steps(command).any(is_deletion);
-        let growth = growth.unsigned_abs();
-        let is_small = is_upkeep && growth <= step_count * FULL_SHARE_STEP_BYTES;
-        let verdict = replies.and_then(|()| match (growth, is_small) {
-            (0, _) => Ok(()),
-            (_, true) => before.ensure_bytes(growth, FULL_SHARE_FACTOR),
-            (_, false) => before.ensure_bytes(growth, SHARE_FACTOR),
-        });
+        let Ledger { growth, removed, .. } = self.ledger;
+        let recorded = proposal.request_id.map(|_| reply.without_values().size_hint());
+        let effect = Effect {
+            growth,
+            reply_bytes: recorded.map_or(0, |bytes| Usage::of_reply(bytes).reply_bytes),
+            is_upkeep: rows(self) + removed <= rows_before + removed * FULL_SHARE_NEW_ROWS,
+            steps: steps(command),
+        };
+        let verdict = before.judge(&effect);
         if verdict.is_err() {
             self.roll_back(savepoint);
         }

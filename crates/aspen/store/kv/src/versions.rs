@@ -157,6 +157,7 @@ impl<T: WriteTables> Applier<'_, T> {
         let bytes = self.keep_in_history(key, found)?;
         self.detach(key, &found.meta, false)?;
         self.tables.delete_row(TableId::Live, key)?;
+        self.ledger.removed += 1;
         self.refund(found.meta.owner, found.meta.usage(key, found.bytes))?;
         self.header.key_count = self.header.key_count.saturating_sub(1);
         Ok(bytes)

@@ -21,7 +21,7 @@ use crate::limits::{DISK_LOW_BYTES, DISK_LOW_SHARE, DISK_RESERVE_BYTES, DISK_RES
 pub use file_system::{FolderLock, FsDisk, LockError, private_folder, sync_file, sync_folder};
 pub use memory::MemoryDisk;
 pub use reserve::{Claim, Reserve, is_full};
-pub use room::{Account, Growth, Pending, Room, ShareFull, TeamId, Teams};
+pub use room::{Account, Growth, Pending, Room, RowLimit, ShareFull, TeamId, Teams};
 
 /// Space of the medium that holds a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

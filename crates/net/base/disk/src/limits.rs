@@ -24,6 +24,9 @@ pub const ROW_ROOM_PARTS: u64 = 20;
 pub const ROW_ROOM_BYTES: u64 = 2 << 30;
 /// Free bytes that one byte of further rows needs: for the row, the log, and a merge that writes it again.
 pub const ROW_DISK_FACTOR: u64 = 3;
+/// Whatever other teams have, a team's rows may take one of so many parts of the spare bytes of the disk, up to
+/// [`ROW_ROOM_BYTES`].
+pub const SMALL_TEAM_PARTS: u64 = 6;
 /// A team may add data until it has so many times what stays free for teams on a node: alone, four fifths.
 pub const NEW_SHARE_FACTOR: u64 = 4;
 /// The same for copies of its data.

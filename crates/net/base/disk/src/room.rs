@@ -22,7 +22,8 @@ use thiserror::Error;
 use crate::DiskUsage;
 use crate::limits::{
     COPY_SHARE_FACTOR, DATABASE_LOG_BYTES, DATABASE_LOG_PARTS, DATABASE_ROOM_PARTS,
-    NEW_SHARE_FACTOR, ROW_DISK_FACTOR, ROW_ROOM_BYTES, ROW_ROOM_PARTS, TEAM_RESERVE_PARTS,
+    NEW_SHARE_FACTOR, ROW_DISK_FACTOR, ROW_ROOM_BYTES, ROW_ROOM_PARTS, SMALL_TEAM_PARTS,
+    TEAM_RESERVE_PARTS,
 };
 
 /// Tells the team of a node that stores something; `None` for administrators and members.
@@ -102,6 +103,20 @@ struct Shared {
     refused_at: Mutex<Option<Instant>>,
 }
 
+/// Bytes of rows that teams may have in the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowLimit {
+    /// All teams together.
+    pub all_bytes: u64,
+    /// Each team, even if others have used that up. It shrinks with the free disk, so the disk never fills.
+    pub least_bytes: u64,
+}
+
+impl RowLimit {
+    /// No limit.
+    pub const NONE: Self = Self { all_bytes: u64::MAX, least_bytes: u64::MAX };
+}
+
 /// The room on one disk. Clones are handles of the same room.
 #[derive(Clone, Debug, Default)]
 pub struct Room(Arc<Shared>);
@@ -141,28 +156,31 @@ impl Room {
     }
 
     /// The disk as files see it. They leave one and a half times the limit, since a database has its own rows
-    /// beside the data, room for its log, and the least room for the rows of teams.
+    /// beside the data, room for its log, and some room for the rows of teams.
     pub fn for_files(&self, disk: DiskUsage) -> DiskUsage {
         let log = DATABASE_LOG_BYTES.min(disk.total_bytes / DATABASE_LOG_PARTS);
-        let left = self.limit(disk, 0) / 2 * 3 + log + self.least_row_limit(disk);
+        let left = self.limit(disk, 0) / 2 * 3 + log + self.row_room(disk);
         DiskUsage { available_bytes: disk.available_bytes.saturating_sub(left), ..disk }
     }
 
-    fn least_row_limit(&self, disk: DiskUsage) -> u64 {
+    fn row_room(&self, disk: DiskUsage) -> u64 {
         let room = disk.available_bytes.saturating_add(self.file_bytes()).min(disk.total_bytes);
         if self.has_shares() { ROW_ROOM_BYTES.min(room / ROW_ROOM_PARTS) } else { 0 }
     }
 
     /// Notes the bytes of the rows that teams have in the database, and returns how many they may have. Rows
-    /// have a part of the room that files leave, and beyond it they take from the room of teams.
-    pub fn row_limit(&self, disk: DiskUsage, stored_bytes: u64) -> u64 {
+    /// take from the room of teams, and those of small teams also from the room that files leave.
+    pub fn row_limit(&self, disk: DiskUsage, stored_bytes: u64) -> RowLimit {
         let mut sums = lock(&self.0.sums);
         sums.accounts = sums.accounts - sums.rows + stored_bytes;
         sums.rows = stored_bytes;
         drop(sums);
         let blob_bytes = self.0.blob_bytes.load(Ordering::Relaxed);
         let free = self.for_teams(self.for_files(disk).spare_bytes(), blob_bytes);
-        self.least_row_limit(disk).max(stored_bytes + free / ROW_DISK_FACTOR)
+        RowLimit {
+            all_bytes: stored_bytes + free / ROW_DISK_FACTOR,
+            least_bytes: ROW_ROOM_BYTES.min(disk.spare_bytes() / SMALL_TEAM_PARTS),
+        }
     }
 
     /// The part of `free` bytes that teams may use, if blobs have `blob_bytes`.
@@ -304,7 +322,7 @@ mod tests {
         let (room, mut disk, mut rows) = (Room::with_shares(PathBuf::new()), empty, 0);
         room.ask_for(8 * GIB);
         let jobs = room.limit(disk, 0);
-        while room.row_limit(disk, rows) > rows + MIB {
+        while room.row_limit(disk, rows).all_bytes > rows + MIB {
             (rows, disk.available_bytes) = (rows + MIB, disk.available_bytes - MIB);
         }
         assert!(rows > 8 * GIB && room.for_files(disk).spare_bytes() > GIB / 2, "{rows}");
@@ -315,7 +333,7 @@ mod tests {
         let blobs = room.for_files(disk).spare_bytes();
         room.blob_bytes().store(blobs, Ordering::Relaxed);
         disk.available_bytes -= blobs;
-        assert_eq!(room.row_limit(disk, rows), GIB);
+        assert!(room.row_limit(disk, rows).least_bytes > GIB);
     }
 
     /// Grows an account by single MiB while it may. Its growth stays pending, so the disk stays the same.

@@ -209,7 +209,7 @@ pub(crate) struct RaftReplyFrame {
     /// Whether the sender's disk has room for more data.
     pub has_room: bool,
     /// Bytes of rows that teams may have on the sender's disk.
-    pub row_limit: u64,
+    pub row_limit: net_disk::RowLimit,
     pub reply: RaftReply,
 }
 
@@ -254,7 +254,8 @@ impl Wire for RaftReplyFrame {
         self.top_level.put(out);
         self.log_time.put(out);
         self.has_room.put(out);
-        put_varint(self.row_limit, out);
+        put_varint(self.row_limit.all_bytes, out);
+        put_varint(self.row_limit.least_bytes, out);
         self.reply.put(out);
     }
 
@@ -265,13 +266,16 @@ impl Wire for RaftReplyFrame {
             top_level: Level::take(input)?,
             log_time: TimeReport::take(input)?,
             has_room: bool::take(input)?,
-            row_limit: input.varint()?,
+            row_limit: net_disk::RowLimit {
+                all_bytes: input.varint()?,
+                least_bytes: input.varint()?,
+            },
             reply: RaftReply::take(input)?,
         })
     }
 
     fn size_hint(&self) -> usize {
-        38 + self.reply.size_hint()
+        48 + self.reply.size_hint()
     }
 }
 
@@ -393,24 +397,24 @@ mod tests {
     #[test]
     fn reply_bytes_are_pinned_and_round_trip() {
         let replies = [
-            ("01e807020402010501", RaftReply::Appended {}),
-            ("01e807020402010502010104", RaftReply::AppendedUpTo { last: Some(id(1, 4)) }),
-            ("01e807020402010503", RaftReply::Conflict {}),
-            ("01e807020402010504020301", RaftReply::HigherVote { vote: vote() }),
+            ("01e80702040201050601", RaftReply::Appended {}),
+            ("01e80702040201050602010104", RaftReply::AppendedUpTo { last: Some(id(1, 4)) }),
+            ("01e80702040201050603", RaftReply::Conflict {}),
+            ("01e80702040201050604020301", RaftReply::HigherVote { vote: vote() }),
             (
-                "01e8070204020105050203010100",
+                "01e807020402010506050203010100",
                 RaftReply::Vote { vote: vote(), is_granted: true, last: None },
             ),
-            ("01e807020402010506ac02", RaftReply::SnapshotAt { offset: 300 }),
-            ("01e807020402010507020301", RaftReply::Installed { vote: vote() }),
-            ("01e807020402010508", RaftReply::Transferred {}),
-            ("01e80702040201050902", RaftReply::Refused { reason: Refusal::TooEarly }),
+            ("01e80702040201050606ac02", RaftReply::SnapshotAt { offset: 300 }),
+            ("01e80702040201050607020301", RaftReply::Installed { vote: vote() }),
+            ("01e80702040201050608", RaftReply::Transferred {}),
+            ("01e8070204020105060902", RaftReply::Refused { reason: Refusal::TooEarly }),
             (
-                "01e80702040201050a0100",
+                "01e8070204020105060a0100",
                 RaftReply::Greeted { greeting: Greeting::Welcome, other: None },
             ),
             (
-                "01e80702040201050a0401 0509 # 01 047f00000101 00 00",
+                "01e8070204020105060a0401 0509 # 01 047f00000101 00 00",
                 RaftReply::Greeted { greeting: Greeting::Copied, other: Some(start()) },
             ),
         ];
@@ -420,7 +424,7 @@ mod tests {
                 top_level: Level(2),
                 log_time: LOG_TIME,
                 has_room: true,
-                row_limit: 5,
+                row_limit: net_disk::RowLimit { all_bytes: 5, least_bytes: 6 },
                 reply,
             };
             let bytes = frame.to_bytes();

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::{ApiError, Level, Request, RequestFrame, RequestId, Response};
+use net_disk::RowLimit;
 use net_types::{Instant, PeerAddr, lock};
 use net_wire::Class;
 use tokio::sync::Notify;
@@ -31,7 +32,7 @@ struct Report {
     /// Whether its disk has room for more data.
     has_room: bool,
     /// Bytes of rows that teams may have on its disk.
-    row_limit: u64,
+    row_limit: RowLimit,
     at: Instant,
 }
 
@@ -101,7 +102,13 @@ impl Peers {
     }
 
     /// Takes in what a member says of itself, this node included.
-    pub(crate) fn note_report(&self, peer: u64, top_level: Level, has_room: bool, row_limit: u64) {
+    pub(crate) fn note_report(
+        &self,
+        peer: u64,
+        top_level: Level,
+        has_room: bool,
+        row_limit: RowLimit,
+    ) {
         let report = Report { top_level, has_room, row_limit, at: self.clock.now() };
         let before = lock(&self.reports).insert(peer, report);
         let is_known = |known: Report| {
@@ -135,7 +142,7 @@ impl Peers {
     }
 
     /// Bytes of rows that teams may have on the disk of `peer`, if it said so lately.
-    pub(crate) fn row_limit(&self, peer: u64) -> Option<u64> {
+    pub(crate) fn row_limit(&self, peer: u64) -> Option<RowLimit> {
         self.report_of(peer).map(|report| report.row_limit)
     }
 
@@ -190,16 +197,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_level_counts_for_a_while_and_is_told_of_when_it_changes() {
         let peers = peers();
-        peers.note_report(2, Level(1), true, 0);
+        peers.note_report(2, Level(1), true, RowLimit::NONE);
         assert_eq!((peers.top_level_of(2), peers.top_level_of(3)), (Some(Level(1)), None));
         assert!(peers.level_changed().now_or_never().is_some());
-        peers.note_report(2, Level(1), true, 0);
+        peers.note_report(2, Level(1), true, RowLimit::NONE);
         assert!(peers.level_changed().now_or_never().is_none());
-        peers.note_report(2, Level(2), true, 0);
+        peers.note_report(2, Level(2), true, RowLimit::NONE);
         assert!(peers.level_changed().now_or_never().is_some());
         tokio::time::advance(REPORT_COUNTS).await;
         assert_eq!(peers.top_level_of(2), None, "it may be another version by now");
-        peers.note_report(2, Level(2), true, 0);
+        peers.note_report(2, Level(2), true, RowLimit::NONE);
         assert!(peers.level_changed().now_or_never().is_some());
         peers.keep_reports(|peer| peer != 2);
         assert_eq!(peers.top_level_of(2), None);

@@ -157,13 +157,16 @@ fn proposals_are_pinned() {
     let unnamed = Proposal { request_id: None, log_time_ms: 1_000, ..named.clone() };
     let reach = Some(KeySet::under(["a".parse().unwrap()]));
     let restricted = Proposal { reach, ..named.clone() };
-    let share =
-        Some(aspen_kv::Share { team: aspen_api::team::TeamName::new("a"), limit_bytes: 300 });
+    let share = Some(aspen_kv::Share {
+        team: aspen_api::team::TeamName::new("a"),
+        limit_bytes: 300,
+        least_bytes: 7,
+    });
     let of_team = Proposal { share, ..unnamed.clone() };
     let pinned = "01 01 01 01 cccccccccccccccccccccccccccccccc ac02 c801 05ac02
          01 01 e807 00 05ac02
          01 01 01 03 cccccccccccccccccccccccccccccccc ac02 c801 01 0161 01 0162 05ac02
-         01 01 e807 08 0161 ac02 05ac02";
+         01 01 e807 08 0161 ac02 07 05ac02";
     let pinned: String = pinned.split_whitespace().collect();
     let all = [named, unnamed, restricted, of_team];
     assert_eq!(all.iter().map(|proposal| hex(&proposal.encode())).collect::<String>(), pinned);

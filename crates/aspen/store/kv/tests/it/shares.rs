@@ -14,7 +14,8 @@ const LIMIT: u64 = 10 << 20;
 
 impl Store {
     fn of(&mut self, team: &str) -> &mut Self {
-        self.share = Some(Share { team: TeamName::new(team), limit_bytes: LIMIT });
+        self.share =
+            Some(Share { team: TeamName::new(team), limit_bytes: LIMIT, least_bytes: 1 << 20 });
         self
     }
 
@@ -59,7 +60,7 @@ fn a_full_team_leaves_room_for_other_teams_and_for_administrators() {
     assert_eq!(store.of("a").fill("a/", 256 * KIB), 31, "four fifths");
     assert_eq!(store.item("a/31"), None);
     assert_eq!(store.of("b").fill("b/", 256 * KIB), 7, "four fifths of the rest");
-    assert_eq!(store.of("c").fill("c/", 256 * KIB), 3, "each team has one MiB");
+    assert_eq!(store.of("c").fill("c/", 256 * KIB), 3, "the least share");
     store.share = None;
     assert!(store.stores("admin", 1_000 * KIB));
 }
@@ -75,6 +76,8 @@ fn a_full_team_replaces_and_frees_its_rows() {
     let event = WriteOperation::set(key("event"), vec![0; 200]);
     assert!(store.has_room(write(vec![delete("tiny/0"), event]), None));
     assert!(!store.stores("new", 0));
+    let new = WriteOperation::set(key("new"), "");
+    assert!(!store.has_room(write(vec![delete("absent"), new]), None));
     assert!(store.has_room(write(vec![delete("a/1")]), None) && store.stores("new", 100 * KIB));
 
     // The disks have become smaller.
@@ -107,18 +110,28 @@ fn recorded_replies_have_a_share_and_a_refusal_is_not_recorded() {
     store.of("a").stores("large", 70 * KIB);
     let step = TransactionOperation::Read { key: key("large") };
     let read = || Command::Transact { request: Transact::always([step.clone()]) };
-    let count = (1..128).take_while(|counter| store.has_room(read(), id(1, *counter))).count();
-    assert_eq!(count, 30);
+    assert!((1..128).all(|counter| store.has_room(read(), id(1, counter))));
+    let bytes = store.team_bytes();
+    assert!(
+        (2 << 20..3 << 20).contains(&bytes),
+        "later replies are recorded without values: {bytes}"
+    );
+
+    // The disks have become so small that even these are too many.
+    store.share = Some(Share { team: TeamName::new("a"), limit_bytes: 0, least_bytes: 1 << 20 });
+    assert!(!store.has_room(read(), id(2, 1)) && !store.stores("new", 0));
     assert!(store.has_room(read(), id(1, 1)), "a repeated request gets its reply");
-    assert!(store.of("b").has_room(read(), id(2, 1)));
-    assert!(!store.of("a").has_room(write(vec![delete("absent")]), id(1, 100)));
-    assert!(store.has_room(write(vec![delete("large")]), id(1, 101)));
+    assert!(!store.has_room(write(vec![delete("absent")]), id(2, 2)));
+    let frees = Transact::always([step.clone(), delete("large").into()]);
+    assert!(store.has_room(Command::Transact { request: frees }, id(2, 3)));
+    assert!(store.team_bytes() < bytes - (69 << 10));
+    assert!(store.of("b").has_room(read(), id(3, 1)));
 
     store.now_ms += 2 * DEDUP_WINDOW_AGE.as_millis() as u64;
     store.share = None;
     store.tick();
     assert_eq!(store.team_bytes(), 0);
-    assert!(store.of("a").has_room(read(), id(1, 31)));
+    assert!(store.of("a").has_room(read(), id(2, 1)));
 }
 
 #[test]

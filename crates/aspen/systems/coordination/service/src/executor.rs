@@ -9,7 +9,6 @@
 //! and the [mark](crate::leader_mark) of the leader, so a former leader changes nothing; a request that is
 //! repeated gets its first answer.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,8 +20,9 @@ use net_types::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::active::Active;
 use crate::leader_mark::LeaderMark;
-use crate::limits::{MAX_ACTIVE_OBJECTS, MAX_WAITING_OPERATIONS};
+use crate::limits::MAX_WAITING_OPERATIONS;
 use crate::machine::Machine;
 use crate::object::{Object, damaged};
 use crate::record::read;
@@ -53,7 +53,7 @@ pub(crate) struct Executor<S, M: Machine> {
     pub(crate) member: Arc<dyn Member>,
     pub(crate) mark: Arc<LeaderMark>,
     pub(crate) answers: Mutex<ReplyCache<M::Reply>>,
-    objects: Mutex<HashMap<Key, mpsc::Sender<Asked<M>>>>,
+    objects: Mutex<Active<mpsc::Sender<Asked<M>>>>,
     /// Runs the tasks of objects. All callers share a task, so it must not stay on the runtime of the first.
     runtime: Handle,
 }
@@ -104,13 +104,10 @@ impl<S: KeyValueStore + Clone, M: Machine> Executor<S, M> {
                 busy(format!("{MAX_WAITING_OPERATIONS} operations wait for this name already"))
             });
         }
-        if objects.len() >= MAX_ACTIVE_OBJECTS {
-            return Err(busy(format!("{MAX_ACTIVE_OBJECTS} objects of this kind are in use")));
-        }
         let (sender, arriving) = mpsc::channel(MAX_WAITING_OPERATIONS);
+        objects.insert(key.clone(), asked.team.clone(), sender.clone()).map_err(busy)?;
         // A new channel has room.
         let _ = sender.try_send(asked);
-        objects.insert(key.clone(), sender);
         self.runtime.spawn(serve(self.clone(), key, arriving));
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! Invariants: an operation that succeeds at once costs one round of consensus; it is applied once, however
 //! often its request is repeated.
 
+mod active;
 pub mod barrier;
 pub mod counter;
 pub mod election;

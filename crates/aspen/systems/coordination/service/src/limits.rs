@@ -7,6 +7,8 @@ use net_types::limits::MAX_COMMAND_BYTES;
 
 /// Locks, queues and the like of one kind that are in use at a node; about 2 KiB each beside their state.
 pub const MAX_ACTIVE_OBJECTS: usize = 100_000;
+/// How many of them may be in use before teams are refused. A team may use as many as stay free of these.
+pub const MAX_TEAM_OBJECTS: usize = MAX_ACTIVE_OBJECTS / 5 * 4;
 /// Operations that wait for one of them; about 500 bytes each.
 pub const MAX_WAITING_OPERATIONS: usize = 1_024;
 /// Operations on one of them that one transaction carries out.

@@ -93,6 +93,12 @@ pub(crate) trait Machine: Default + Send + Sync + 'static {
         false
     }
 
+    /// Whether an operation works stored data off, so that a full share must not refuse it. It may enlarge rows
+    /// only a little, and only once; they still count for their owners.
+    fn consumes(_operation: &Self::Operation) -> bool {
+        false
+    }
+
     /// The answer to an operation that does not wait any longer.
     fn refuse(&self, operation: &Self::Operation, now_ms: LogTime) -> Self::Reply;
 

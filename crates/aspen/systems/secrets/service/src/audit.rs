@@ -8,6 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use net_disk::DiskUsage;
 use net_types::lock;
 use serde::Serialize;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -21,6 +22,8 @@ pub(crate) const FILE: &str = "secrets-audit.jsonl";
 pub(crate) const REFUSED_FILE: &str = "secrets-refused.jsonl";
 /// Bytes after which a new file begins.
 const MAX_FILE_BYTES: u64 = 64 << 20;
+/// A file takes at most one of so many parts of a small disk, so that calls cannot fill it.
+const DISK_PARTS: u64 = 512;
 /// Files that are kept: the current one, `.1`, `.2` and so on.
 const KEPT: u32 = 8;
 /// Lines that wait. More calls wait for them.
@@ -49,7 +52,9 @@ impl Audit {
         let (lines, waiting) = channel(MAX_WAITING);
         let is_writable = Arc::<Mutex<_>>::default();
         let (path, noted) = (folder.join(file), is_writable.clone());
-        let work = move || LogFile { path, file: None, bytes: 0 }.run(waiting, &noted);
+        let of_disk = DiskUsage::of(folder).map_or(u64::MAX, |disk| disk.total_bytes / DISK_PARTS);
+        let max_bytes = MAX_FILE_BYTES.min(of_disk);
+        let work = move || LogFile { path, file: None, bytes: 0, max_bytes }.run(waiting, &noted);
         std::thread::Builder::new().name("audit".to_owned()).spawn(work)?;
         Ok(Self { lines, is_writable })
     }
@@ -76,6 +81,7 @@ struct LogFile {
     path: PathBuf,
     file: Option<File>,
     bytes: u64,
+    max_bytes: u64,
 }
 
 impl LogFile {
@@ -99,7 +105,7 @@ impl LogFile {
     }
 
     fn append(&mut self, lines: &[u8]) -> io::Result<()> {
-        if self.bytes > MAX_FILE_BYTES {
+        if self.bytes > self.max_bytes {
             self.rotate()?;
         }
         let file = match &mut self.file {
@@ -165,7 +171,8 @@ mod tests {
     fn old_lines_move_to_other_files() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(FILE);
-        let mut log = LogFile { path: path.clone(), file: None, bytes: 0 };
+        let mut log =
+            LogFile { path: path.clone(), file: None, bytes: 0, max_bytes: MAX_FILE_BYTES };
         for n in 0..KEPT + 2 {
             log.append(format!("{n}\n").as_bytes()).unwrap();
             log.bytes = MAX_FILE_BYTES + 1;

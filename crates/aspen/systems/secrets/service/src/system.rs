@@ -29,7 +29,7 @@ use crate::reply::{Outcome, reply};
 use crate::revocation::REVOKED_TOKENS;
 use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
-use crate::token::{DEFAULT, ROOT, TOKENS};
+use crate::token::{DEFAULT, TOKENS};
 use crate::trail::AuditTrail;
 use crate::unsealer::SEAL;
 use crate::{
@@ -104,11 +104,19 @@ impl<'c> Task<'c> {
         self.lineage.get().cloned().ok_or_else(|| internal("a credential has no creator"))
     }
 
-    /// Notes the policies of the caller. Tokens can create tokens, so a team is a policy and not a token.
-    fn set_team(&self, policies: &[String]) {
-        let own = policies.iter().map(String::as_str).find(|name| *name != DEFAULT);
-        let team = || TeamName::new(&format!("of the policy {}", own.unwrap_or(DEFAULT)));
-        self.team.get_or_init(|| policies.iter().all(|name| name != ROOT).then(team));
+    /// Notes the caller's team: the policy that gives it rights to the path. Tokens can create tokens, so a
+    /// token cannot be a team, and many teams may have one policy in common.
+    fn set_team(&self, who: &Identity, view: &View) {
+        let gives = |name: &&String| {
+            Acl::new(&view.policies.rules, std::slice::from_ref(name)).rights(self.path)
+                != Rights::default()
+        };
+        let own = || who.policies.iter().filter(|name| *name != DEFAULT);
+        let team = || {
+            let name = own().find(gives).or_else(|| own().next()).map_or(DEFAULT, String::as_str);
+            TeamName::new(&format!("of the policy {name}"))
+        };
+        self.team.get_or_init(|| (!who.is_root()).then(team));
     }
 
     /// Runs work within the share of the caller's team.
@@ -214,7 +222,7 @@ impl System {
         self.authorize(task, &who, &view).await?;
         let allowed = Allowed { task, who: &who, view: &view };
         let parts: Vec<_> = task.path.split('/').collect();
-        task.set_team(&who.policies);
+        task.set_team(&who, &view);
         task.in_share(async {
             match parts[..] {
                 ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,

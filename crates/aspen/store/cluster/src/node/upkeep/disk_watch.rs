@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net_disk::DiskUsage;
+use net_disk::{DiskUsage, RowLimit};
 
 use super::Upkeep;
 use crate::node::consensus::Consensus;
@@ -65,8 +65,14 @@ impl Upkeep {
         let before = self.condition.rooms.get();
         let own = before.own.next(usage, kept, log.is_waiting());
         peers.note_report(config.member_id.0, config.top_level, own == DiskSpace::Ample, row_limit);
-        let quorum = self.consensus.members(|all| majority_limit(all, |id| peers.row_limit(id)));
-        let quorum = quorum.unwrap_or(row_limit);
+        let of_majority = |bytes: fn(RowLimit) -> u64| {
+            let reported = |id| peers.row_limit(id).map(bytes);
+            self.consensus.members(|all| majority_limit(all, reported)).unwrap_or(bytes(row_limit))
+        };
+        let quorum = RowLimit {
+            all_bytes: of_majority(|limit| limit.all_bytes),
+            least_bytes: of_majority(|limit| limit.least_bytes),
+        };
         self.condition.row_limits.set(RowLimits { own: row_limit, quorum });
         let is_majority_full = self.consensus.is_leader()
             && self.consensus.members(|members| is_majority_full(members, |id| peers.has_room(id)));
@@ -87,7 +93,7 @@ impl Upkeep {
     }
 
     /// Bytes of rows that teams may have on this disk. The last value if the state cannot be read.
-    async fn row_limit(&self, usage: DiskUsage) -> u64 {
+    async fn row_limit(&self, usage: DiskUsage) -> RowLimit {
         let Consensus { config, store, .. } = &*self.consensus;
         let last = self.condition.row_limits.get().own;
         if !config.room.has_shares() {

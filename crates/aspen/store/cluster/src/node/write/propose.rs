@@ -10,6 +10,7 @@ use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_api::team::TeamName;
 use aspen_api::{ApiError, ClusterTime, ErrorCode, KeySet, RequestId, UnixMillis};
 use aspen_kv::{Command, Proposal, Reply, Share};
+use net_disk::RowLimit;
 use net_types::{Backoff, Histogram, lock};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
@@ -131,8 +132,10 @@ impl Proposer {
         }
         self.proposals.fetch_add(1, Ordering::Relaxed);
         let team = team.filter(|_| self.consensus.config.room.has_shares());
-        let share =
-            team.map(|team| Share { team, limit_bytes: self.condition.row_limits.get().quorum });
+        let share = team.map(|team| {
+            let RowLimit { all_bytes, least_bytes } = self.condition.row_limits.get().quorum;
+            Share { team, limit_bytes: all_bytes, least_bytes }
+        });
         let proposal = Proposal { wall: None, log_time_ms: 0, request_id, reach, share, command };
         let propose = async {
             self.hold_back(&proposal.command).await;

@@ -14,7 +14,7 @@ use crate::machine::Machine;
 /// its state again, which would slow down the consumers of a long queue.
 const REFUSE_MS: u64 = 1_000;
 
-/// The team of a transaction: that of its data, or else that of its first operation.
+/// The team of a transaction: that of its data, or else that of its first operation that does not only consume.
 #[derive(Default)]
 pub(super) enum Payer {
     #[default]
@@ -50,7 +50,7 @@ impl Payer {
     pub(super) fn add<M: Machine>(&mut self, asked: &Asked<M>) {
         if M::adds_data(&asked.operation) {
             *self = Self::OfData(asked.team.clone());
-        } else if matches!(self, Self::Open) {
+        } else if matches!(self, Self::Open) && !M::consumes(&asked.operation) {
             *self = Self::First(asked.team.clone());
         }
     }
@@ -62,7 +62,9 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         self.has_more = true;
         match std::mem::take(&mut self.payer) {
             Payer::Open => self.fail(&error),
-            Payer::First(team) => self.fail_if(&error, |asked| asked.team == team),
+            Payer::First(team) => {
+                self.fail_if(&error, |asked| asked.team == team && !M::consumes(&asked.operation))
+            }
             Payer::OfData(team) => {
                 let until_ms = self.executor.member.log_time().plus_ms(REFUSE_MS);
                 self.full_share = Some(FullShare { team, until_ms, error });

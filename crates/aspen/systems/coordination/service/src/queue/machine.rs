@@ -214,6 +214,11 @@ impl Machine for Queue {
         matches!(operation, QueueOperation::Enqueue(_))
     }
 
+    fn consumes(operation: &QueueOperation) -> bool {
+        use QueueOperation::{Acknowledge, Dequeue, Extend};
+        matches!(operation, Dequeue { .. } | Acknowledge(_) | Extend { .. })
+    }
+
     fn refuse(&self, _: &QueueOperation, _: LogTime) -> QueueReply {
         QueueReply::Delivered { secret: Secret::NONE, item_ids: Vec::new() }
     }

@@ -42,6 +42,7 @@ async fn a_full_team_fails_no_operation_of_another_team_on_its_queue() {
     assert_eq!(refused.unwrap_err().code, ErrorCode::DiskFull);
     assert!(first.is_ok() && second.is_ok());
     assert_eq!(taken.unwrap().items[0].item.payload, "a");
-    let rest = node.ask(dequeue(9, 0)).await.unwrap().items;
+    let consume = team::scope(Some(TeamName::new("full")), Box::pin(node.ask(dequeue(9, 0))));
+    let rest = consume.await.unwrap().items;
     assert_eq!(rest.iter().map(|taken| &taken.item.payload[..]).collect::<Vec<_>>(), [b"b"]);
 }

@@ -1,5 +1,7 @@
 //! Logins with AppRole, and what a role means for the tokens of earlier logins.
 
+use aspen_api::team::TeamName;
+
 use super::role::{LOGIN, ROLE_IDS, ROLE_NAME, ROLES, SECRET_IDS};
 use super::{System, Task};
 use crate::failure::invalid;
@@ -50,9 +52,9 @@ impl System {
         if secret.uses > 0 {
             self.count_login(&key, task.now_ms).await?;
         }
-        let token = role.token(&name, secret, task.now_ms);
-        task.set_team(&token.policies);
-        task.in_share(self.issue(token, task)).await
+        // Logins have a share of their own, so that a team with too many secrets can log in and delete some.
+        task.team.get_or_init(|| Some(TeamName::new(&format!("of the logins of {name}"))));
+        task.in_share(self.issue(role.token(&name, secret, task.now_ms), task)).await
     }
 
     /// Counts a use of a secret id. The last use deletes it.

@@ -96,6 +96,11 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
         }
         BlobCommand::Gc { older_than, dry_run } => {
             let collected = blobs.collect(*older_than, *dry_run).await?;
+            if let Some(Err(error)) =
+                collected.values().next().filter(|_| collected.values().all(Result::is_err))
+            {
+                return Err(error.clone().into());
+            }
             let rows = collected.into_iter().map(|(node, answer)| match answer {
                 Ok(found) => json!({ "node": node.to_string(), "pieces": found.pieces, "bytes": found.bytes }),
                 Err(error) => fault(node, &error),

@@ -21,6 +21,7 @@ impl Store {
     /// Removes pieces that no kept blob needs. Uploads continue meanwhile.
     pub(crate) fn collect(&self, collect: Collect, now_ms: u64) -> BlobResult<Collected> {
         let _alone = lock_for_disk(&self.collecting);
+        self.checked(self.segments.make_room())?;
         let recording = self.turn.write().unwrap_or_else(PoisonError::into_inner);
         self.pieces.set_collecting(true);
         drop(recording);
@@ -39,7 +40,7 @@ impl Store {
     /// The pieces of all kept blobs that have a tree. Other blobs need no memory: their piece has the hash of
     /// their record. Also forgets records that were released long ago.
     fn mark(&self, collect: Collect, now_ms: u64) -> BlobResult<HashSet<BlobHash>> {
-        let mut marked = HashSet::new();
+        let (mut marked, mut damaged) = (HashSet::new(), None);
         self.for_each_record(|record| {
             if record.wanted() > 0 && !record.is_data {
                 let missing = self.walk(&record, &mut |hash| {
@@ -48,14 +49,20 @@ impl Store {
                 })?;
                 // The pieces below a lost node are unknown until it is copied again.
                 if !missing.is_empty() {
-                    return Err(BlobError::Incomplete(record.hash));
+                    self.note_damage(&record.hash)?;
+                    damaged = Some(record.hash);
                 }
             } else if !collect.is_dry && is_over(&record, now_ms) {
                 self.forget(&record)?;
             }
             Ok(())
         })?;
-        Ok(marked)
+        damaged.map_or(Ok(marked), |blob| {
+            Err(BlobError::Storage(format!(
+                "nothing is removed, since the list of the pieces of blob {blob} is damaged on this node. Try \
+                 again in a minute. If \"blob scrub --wait\" finds the blob lost, release it"
+            )))
+        })
     }
 
     fn sweep(&self, marked: &HashSet<BlobHash>, collect: Collect) -> BlobResult<Collected> {

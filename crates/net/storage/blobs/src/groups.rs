@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use net_node::NodeId;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::limits::PLACEMENT_GROUPS;
+use crate::totals::Totals;
 
 /// Looks in which copies are missing before others are made. A node that starts again is not replaced.
 pub(crate) const PATIENCE: u32 = 3;
@@ -60,19 +60,22 @@ impl Groups {
     /// that take copies.
     pub(crate) fn due(
         &mut self,
-        own: &[u64],
+        own: &Totals,
         others: &BTreeMap<NodeId, Vec<u64>>,
         context: u64,
     ) -> Vec<Due> {
         let mut due = Vec::new();
-        for (group, own) in (0..PLACEMENT_GROUPS).zip(own) {
+        self.0.retain(|group, _| own.digests.contains_key(group));
+        for (&group, digest) in &own.digests {
             let of = |digests: &Vec<u64>| digests.get(group as usize).copied().unwrap_or(0);
-            if *own == 0 || others.values().all(|digests| of(digests) == *own) {
+            // Nodes that have all noted damage may still have different sound pieces.
+            let may_repair = own.damaged.contains_key(&group) && !others.is_empty();
+            if !may_repair && others.values().all(|digests| of(digests) == *digest) {
                 self.0.remove(&group);
                 continue;
             }
             let theirs = others.iter().flat_map(|(node, digests)| [node.0, of(digests)]);
-            let fingerprint = fingerprint([context, *own].into_iter().chain(theirs));
+            let fingerprint = fingerprint([context, *digest].into_iter().chain(theirs));
             let known = self.0.get_mut(&group).map(|known| {
                 known.looks = known.looks.saturating_add(1);
                 *known
@@ -103,10 +106,16 @@ impl Groups {
 mod tests {
     use super::*;
 
+    /// The digest of a group with a damaged blob.
+    const DAMAGED: u64 = 13;
+
     /// Looks at one group with these digests. Returns whether it is overdue, if it is due.
     fn look(groups: &mut Groups, own: u64, others: &[u64], finding: Finding) -> Option<bool> {
         let others = others.iter().zip(0..).map(|(digest, node)| (NodeId(node), vec![*digest]));
-        let due = groups.due(&[own], &others.collect(), 0).pop()?;
+        let digests = [(0, own)].into_iter().filter(|_| own != 0).collect();
+        let damaged = [(0, 1)].into_iter().filter(|_| own == DAMAGED).collect();
+        let own = Totals { digests, damaged, ..Totals::default() };
+        let due = groups.due(&own, &others.collect(), 0).pop()?;
         groups.note(due, finding);
         Some(due.is_overdue)
     }
@@ -120,6 +129,7 @@ mod tests {
         assert!(is_due(5, &[5, 6]) && !is_due(5, &[5, 6]));
         assert!(is_due(5, &[5, 0]), "a node has lost its disk");
         assert!(is_due(5, &[0]) && !is_due(5, &[0]), "a node is silent");
+        assert!(is_due(DAMAGED, &[DAMAGED]));
     }
 
     #[test]

@@ -50,6 +50,7 @@ mod sweep;
 mod tests;
 mod totals;
 mod tree;
+mod upkeep;
 mod uploads;
 
 pub use access::{Access, Admission, Members, Reserved};

@@ -317,7 +317,16 @@ impl Peers {
         if let Some(piece) = self.store.run(move |store| store.read(get)).await? {
             return Ok(Some(piece.bytes));
         }
-        if get.is_routed { self.fetch(get.blob, get.piece).await.map(Some) } else { Ok(None) }
+        if !get.is_routed {
+            return Ok(None);
+        }
+        match self.fetch(get.blob, get.piece).await {
+            // Its root is damaged on all its nodes.
+            Err(BlobError::NotFound(blob)) if crate::gateway::info(self, blob).await.is_some() => {
+                Err(BlobError::Incomplete(blob))
+            }
+            fetched => fetched.map(Some),
+        }
     }
 
     /// Copies what is missing here of a blob, and records it. Counts the bytes that were copied. Returns

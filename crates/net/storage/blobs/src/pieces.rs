@@ -197,6 +197,31 @@ impl Pieces {
         Ok(piece)
     }
 
+    /// Shows `see` each piece.
+    fn for_each(&self, mut see: impl FnMut(BlobHash, &Entry) -> io::Result<()>) -> io::Result<()> {
+        let mut from = vec![PIECE];
+        loop {
+            let page = self.segments.scan(&from, &[PIECE + 1], PAGE)?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
+            from = [last, &[0][..]].concat();
+            for (key, entry) in &page {
+                split_key(key).map_or(Ok(()), |(_, hash)| see(hash, entry))?;
+            }
+        }
+    }
+
+    /// Notes that the pieces in missing segments are damaged.
+    pub(crate) fn note_missing_segments(&self) -> io::Result<()> {
+        let missing = self.segments.missing()?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        self.for_each(|hash, entry| match missing.contains(&entry.segment) && self.has(&hash)? {
+            true => self.get(&hash).map(drop),
+            false => Ok(()),
+        })
+    }
+
     /// Removes pieces that were stored up to `limit` and that are not kept, or only tells of them. `is_kept`
     /// runs in the piece's turn.
     pub(crate) fn sweep(
@@ -205,19 +230,14 @@ impl Pieces {
         (limit, is_dry): (SystemTime, bool),
         tell: &mut dyn FnMut(Swept),
     ) -> io::Result<()> {
-        let mut from = vec![PIECE];
-        loop {
-            let page = self.segments.scan(&from, &[PIECE + 1], PAGE)?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
-            from = [last, &[0][..]].concat();
-            for (_, hash) in page.iter().filter_map(|(key, _)| split_key(key)) {
-                let _turn = self.turn(&hash);
-                let is_pinned = lock(&self.pinned).as_ref().is_some_and(|all| all.contains(&hash));
-                if !is_pinned && !is_kept(&hash)? {
-                    self.remove_if_old(&hash, unix_ns(limit), is_dry)?.map(&mut *tell);
-                }
+        self.for_each(|hash, _| {
+            let _turn = self.turn(&hash);
+            let is_pinned = lock(&self.pinned).as_ref().is_some_and(|all| all.contains(&hash));
+            if !is_pinned && !is_kept(&hash)? {
+                self.remove_if_old(&hash, unix_ns(limit), is_dry)?.map(&mut *tell);
             }
-        }
+            Ok(())
+        })
     }
 
     fn remove_if_old(

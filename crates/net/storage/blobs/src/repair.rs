@@ -18,7 +18,7 @@ use crate::groups::{Due, Finding, Groups, fingerprint};
 use crate::peers::{ANSWER_TIME, ASKED, Peers};
 use crate::protocol::{BlobResult, Collect, PAGE};
 use crate::record::Record;
-use crate::store::{Store, unix_ms};
+use crate::store::unix_ms;
 use crate::totals::Totals;
 use crate::{BlobError, BlobHash, Pressure, overflow};
 
@@ -70,7 +70,10 @@ impl Task for Repair {
 /// Removes what nothing keeps once an hour. While the room is almost used up it does so more often, and moves
 /// blobs away.
 async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
-    let usage = peers.store.run(Store::usage).await?;
+    let usage = peers
+        .store
+        .run(|store| store.checked(store.segments.rest()).and_then(|()| store.usage()))
+        .await?;
     let is_high = usage.pressure > Pressure::Low || usage.needs_room();
     let has_moved =
         is_high && peers.store.overflows && overflow::relieve(peers, UNKEPT_TIME).await?;
@@ -132,7 +135,7 @@ impl Repair {
     async fn look(&mut self) -> BlobResult<()> {
         self.update_digests().await;
         let (peers, nodes) = (self.peers.clone(), self.nodes());
-        let own = peers.store.segments.totals(Totals::all_digests);
+        let own = peers.store.segments.totals(Totals::clone);
         let context =
             fingerprint(nodes.willing.iter().map(|node| node.0).chain([nodes.resting as u64]));
         let due = self.groups.due(&own, &self.digests, context);
@@ -180,18 +183,21 @@ impl Repair {
         let answers = peers.ask_each::<_, Vec<Option<Record>>>(asked, "known", &blobs).await;
         let is_unsure = answers.iter().any(|(_, answer)| answer.is_err());
         for (at, (mut record, due)) in page.into_iter().enumerate() {
-            let mut holders = Vec::new();
+            let (mut holders, mut has_news) = (Vec::new(), false);
             for (node, known) in &answers {
                 let theirs = known.as_ref().ok().and_then(|known| known.get(at)?.as_ref());
                 let Some(theirs) = theirs.filter(|theirs| theirs.hash == record.hash) else {
                     continue;
                 };
                 holders.extend(theirs.is_copy().then_some(NodeId(*node)));
-                if theirs.check().is_ok() && record.merge(theirs) {
-                    let theirs = theirs.clone();
-                    if let Err(error) = peers.store.run(move |store| store.merge(&theirs)).await {
-                        tracing::warn!(target: "net::blobs", %error, "names of a blob are not taken over");
-                    }
+                has_news |= theirs.check().is_ok() && record.merge(theirs);
+            }
+            // All names at once, since a release from one node would hide a newer name from another.
+            if has_news {
+                record.forget_released(0);
+                let all = record.clone();
+                if let Err(error) = peers.store.run(move |store| store.merge(&all)).await {
+                    tracing::warn!(target: "net::blobs", %error, "names of a blob are not taken over");
                 }
             }
             let finding = match (is_unsure, due.is_overdue) {

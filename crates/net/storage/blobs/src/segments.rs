@@ -6,9 +6,11 @@
 //! Invariants: the segments alone hold everything, so a damaged index is built again from them; the index names
 //! only durable frames; a crash keeps the changes up to some point, which is not before the last sync.
 
+mod care;
 mod compact;
 mod frame;
 mod index;
+mod recover;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -52,6 +54,16 @@ impl Sizes {
     }
 }
 
+/// What makes the segments of one process differ from all others.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Seeds {
+    /// Secret and random. The salts of new segments derive from it.
+    pub(crate) salt: u64,
+    /// The least number of a new segment. With the time as this number, a segment that is missing at one start
+    /// keeps its number and its place in the order.
+    pub(crate) first_number: u64,
+}
+
 /// The map. All its methods may wait for the disk.
 pub(crate) struct Segments {
     disk: Arc<dyn Disk>,
@@ -66,10 +78,11 @@ pub(crate) struct Segments {
     /// Held while files are merged or compacted.
     tending: Mutex<()>,
     is_due: AtomicBool,
+    has_loss: AtomicBool,
 }
 
 fn file_name(number: u64, salt: u64) -> String {
-    format!("{number:012}-{salt:016x}.seg")
+    format!("{number:013}-{salt:016x}.seg")
 }
 
 fn parse_name(name: &str) -> Option<(u64, u64)> {
@@ -78,27 +91,36 @@ fn parse_name(name: &str) -> Option<(u64, u64)> {
 }
 
 impl Segments {
-    /// Opens the map in a folder. `seed` must be secret and random: the salts of new segments derive from it.
-    pub(crate) fn open(disk: Arc<dyn Disk>, sizes: Sizes, seed: u64) -> io::Result<Self> {
+    /// Opens the map in a folder.
+    pub(crate) fn open(disk: Arc<dyn Disk>, sizes: Sizes, seeds: Seeds) -> io::Result<Self> {
         // A process that was killed may have left names that are not durable.
         disk.sync_dir()?;
-        let salts = disk.list()?.iter().filter_map(|name| parse_name(name)).collect();
+        let mut salts = BTreeMap::new();
+        for (number, salt) in disk.list()?.iter().filter_map(|name| parse_name(name)) {
+            if salts.insert(number, salt).is_some() {
+                let text = format!(
+                    "two segments have the number {number}; give one of them an unused number"
+                );
+                return Err(io::Error::other(text));
+            }
+        }
         let map = Self {
             index: Index::open(&disk)?,
             disk,
             sizes,
             salts: Mutex::new(salts),
-            writer: Mutex::new(Writer::new(seed)),
+            writer: Mutex::new(Writer::new(seeds)),
             totals: Mutex::default(),
             syncing: Mutex::default(),
             tending: Mutex::default(),
             is_due: AtomicBool::new(true),
+            has_loss: AtomicBool::new(false),
         };
         let recovered = map.recover(&mut lock_for_disk(&map.writer));
-        if map.index.is_damaged() {
-            map.rebuild()?;
-        } else {
+        if !map.index.is_damaged() {
             recovered?;
+        } else if let Err(error) = map.rebuild() {
+            tracing::error!(target: "net::blobs", %error, "cannot build the index of blobs; retrying");
         }
         Ok(map)
     }
@@ -134,6 +156,7 @@ impl Segments {
                 Some(Err(_)) | None => found = self.get(key)?,
             }
             if found.as_ref() == Some(&entry) {
+                self.note_missing(entry.segment);
                 return Ok(Some((entry, None)));
             }
         }

@@ -18,7 +18,7 @@ use crate::limits::MAX_PIECE_BYTES;
 use crate::pieces::{Piece, Pieces};
 use crate::protocol::{BlobResult, Get, Usage};
 use crate::record::Record;
-use crate::segments::{Segments, Sizes, Thoroughness};
+use crate::segments::{Seeds, Segments, Sizes};
 use crate::shares::{Charge, Refusal, Shares};
 use crate::totals::SCRUB;
 use crate::uploads::Uploads;
@@ -73,18 +73,18 @@ impl Store {
         overflows: bool,
     ) -> io::Result<Self> {
         private_folder(folder)?;
-        if folder.join("records").exists() {
+        if folder.join("records").read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Err(io::Error::other(
                 "an earlier version has written this folder, with a file for each piece. Read the blobs with that \
-                 version, or move the folder away if other nodes have copies",
+                 version, or move the folder away on one node at a time, and wait for its new copies",
             ));
         }
         let lock = FolderLock::acquire(folder).map_err(io::Error::other)?;
         folder.parent().filter(|parent| parent.is_dir()).map_or(Ok(()), sync_folder)?;
         let disk: Arc<dyn Disk> = Arc::new(FsDisk::open(folder)?);
         let sizes = Sizes::on(disk.usage()?.total_bytes.min(capacity_bytes.unwrap_or(u64::MAX)));
-        let segments =
-            Arc::new(Segments::open(disk.clone(), sizes, RandomState::new().hash_one(()))?);
+        let seeds = Seeds { salt: RandomState::new().hash_one(()), first_number: unix_ms() };
+        let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds)?);
         // If the index is damaged there, the node starts without it and builds the index again.
         let scrubbed = segments.get(SCRUB).ok().flatten();
         let store = Self {
@@ -121,16 +121,6 @@ impl Store {
 
     fn piece_bytes(&self) -> u64 {
         self.segments.totals(|all| all.piece_bytes)
-    }
-
-    /// Tends the files on a thread of its own.
-    fn tend(self: &Arc<Self>) {
-        let store = self.clone();
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = store.segments.tend(Thoroughness::Light) {
-                tracing::warn!(target: "net::blobs", %error, "cannot compact the files of blobs");
-            }
-        });
     }
 
     /// Does work that waits for the disk on a thread of its own.
@@ -225,7 +215,6 @@ impl Store {
         let found = self.get(&piece)?;
         // A reader may name any blob, so the blob's own tree decides.
         if found.is_none()
-            && self.checked(self.pieces.is_stored(&piece))?
             && let Some(record) = self.record(&blob)?.filter(Record::is_copy)
             && !self.is_whole(&record)?
         {
@@ -269,12 +258,16 @@ impl Store {
     }
 
     pub(crate) fn usage(&self) -> BlobResult<Usage> {
+        if self.segments.is_damaged() {
+            // The sums are incomplete meanwhile. The index explains that.
+            self.checked(self.segments.get(SCRUB))?;
+        }
         let (free_bytes, disk_bytes) = self.room()?;
         let pressure = self.pressure()?;
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;
         let has_full_share = self.shares.is_any_full(for_teams);
         let (blobs, bytes, damaged_blobs) =
-            self.segments.totals(|all| (all.blobs, all.blob_bytes, all.damaged_blobs));
+            self.segments.totals(|all| (all.blobs, all.blob_bytes, all.damaged.values().sum()));
         Ok(Usage {
             blobs,
             bytes,

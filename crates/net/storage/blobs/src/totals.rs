@@ -72,8 +72,8 @@ pub(crate) struct Totals {
     pub(crate) blobs: u64,
     /// Bytes of their data.
     pub(crate) blob_bytes: u64,
-    /// How many of them are damaged here.
-    pub(crate) damaged_blobs: u64,
+    /// How many of them are damaged here, in each placement group that has some.
+    pub(crate) damaged: BTreeMap<u32, u64>,
     /// Bytes of all pieces.
     pub(crate) piece_bytes: u64,
     /// What they take [`on_disk`].
@@ -93,7 +93,7 @@ impl Totals {
                 if record.wanted() > 0 {
                     change.apply(&mut self.blobs, 1);
                     change.apply(&mut self.blob_bytes, record.bytes);
-                    change.apply(&mut self.damaged_blobs, record.is_damaged.into());
+                    change.apply_at(&mut self.damaged, hash.group(), record.is_damaged.into());
                 }
             }
             Some((PIECE, _)) => {
@@ -130,9 +130,9 @@ fn take_map<K: Wire + Ord>(input: &mut Input) -> Result<BTreeMap<K, u64>, Decode
 
 impl Wire for Totals {
     fn put(&self, out: &mut Vec<u8>) {
-        let sums =
-            [self.blobs, self.blob_bytes, self.damaged_blobs, self.piece_bytes, self.disk_bytes];
+        let sums = [self.blobs, self.blob_bytes, self.piece_bytes, self.disk_bytes];
         sums.iter().for_each(|sum| sum.put(out));
+        put_map(&self.damaged, out);
         put_map(&self.shares, out);
         put_map(&self.digests, out);
     }
@@ -141,9 +141,9 @@ impl Wire for Totals {
         Ok(Self {
             blobs: u64::take(input)?,
             blob_bytes: u64::take(input)?,
-            damaged_blobs: u64::take(input)?,
             piece_bytes: u64::take(input)?,
             disk_bytes: u64::take(input)?,
+            damaged: take_map(input)?,
             shares: take_map(input)?,
             digests: take_map(input)?,
         })

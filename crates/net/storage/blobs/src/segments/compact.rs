@@ -9,7 +9,7 @@ use net_types::{lock, lock_for_disk};
 
 use super::frame::{Frame, Kind, frames};
 use super::writer::Fill;
-use super::{Entry, Segments, file_name};
+use super::{Segments, file_name};
 
 /// Each start begins a segment. So many that are nearly empty are joined.
 const SMALL_SEGMENTS: usize = 16;
@@ -40,6 +40,7 @@ impl Thoroughness {
 
 impl Segments {
     pub(super) fn compact(&self, thoroughness: Thoroughness) -> io::Result<()> {
+        self.make_room()?;
         let chosen = self.choose(thoroughness)?;
         // Empty segments need no copy, so they go first and make room for the others.
         let (empty, others) = chosen.split_at(chosen.partition_point(|fill| fill.live_bytes == 0));
@@ -48,8 +49,10 @@ impl Segments {
         }
         for fill in others {
             self.evacuate(fill.number)?;
-            self.remove(&[*fill])?;
-            self.index.merge()?;
+            if self.is_empty(fill.number) {
+                self.remove(&[*fill])?;
+                self.index.merge()?;
+            }
         }
         Ok(())
     }
@@ -89,10 +92,10 @@ impl Segments {
         }
     }
 
-    /// Moves all live frames out of a segment.
+    /// Moves the live frames out of a segment. Bodies that cannot be read stay, since the fault may pass.
     fn evacuate(&self, number: u64) -> io::Result<()> {
         let salt = lock(&self.salts).get(&number).copied();
-        let bytes = match salt.map(|salt| self.read_segment(number, salt, 0)) {
+        let (bytes, is_whole) = match salt.map(|salt| self.read_segment(number, salt, 0)) {
             Some(Err(error)) if error.kind() != ErrorKind::NotFound => return Err(error),
             read => read.and_then(Result::ok).unwrap_or_default(),
         };
@@ -104,12 +107,16 @@ impl Segments {
         while !self.is_empty(number) {
             let page = self.scan(&from, &[u8::MAX], PAGE)?;
             let Some((last, _)) = page.last() else {
-                return Err(self.index.damaged(&"a segment has frames that no entry names"));
+                self.note_loss();
+                break;
             };
             from = [last, &[0][..]].concat();
             for (key, entry) in page.iter().filter(|(_, entry)| entry.segment == number) {
-                let body = body_in(&bytes, key, entry);
-                let frame = Frame { kind: Kind::Set, key, value: &entry.value, body: &body };
+                let rest = bytes.get(entry.body_offset(key) as usize..).filter(|_| is_whole);
+                let Some(body) = rest.unwrap_or_default().get(..entry.body_bytes as usize) else {
+                    continue;
+                };
+                let frame = Frame { kind: Kind::Set, key, value: &entry.value, body };
                 self.relocate((number, entry.offset), frame)?;
             }
         }
@@ -122,25 +129,20 @@ impl Segments {
         // The sums of an index that is not sound may be wrong.
         self.get(&[1])?;
         self.checkpoint(&mut writer)?;
+        drop(writer);
+        for Fill { number, .. } in empty {
+            let Some(salt) = lock(&self.salts).get(number).copied() else { continue };
+            match self.disk.remove(&file_name(*number, salt)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                Ok(()) | Err(_) => lock(&self.salts).remove(number),
+            };
+        }
+        self.disk.sync_dir()?;
+        // Only now, since a start builds the index again if it finds a file that the checkpoint lacks.
+        let mut writer = lock_for_disk(&self.writer);
         for fill in empty {
             writer.fills.remove(&fill.number);
         }
-        drop(writer);
-        for Fill { number, .. } in empty {
-            let Some(salt) = lock(&self.salts).remove(number) else { continue };
-            match self.disk.remove(&file_name(*number, salt)) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
-        }
-        self.disk.sync_dir()
+        Ok(())
     }
-}
-
-/// The body of an entry in the bytes of its segment. Zeros stand for the part that a cut file lacks.
-fn body_in(bytes: &[u8], key: &[u8], entry: &Entry) -> Vec<u8> {
-    let rest = bytes.get(entry.body_offset(key) as usize..).unwrap_or_default();
-    let mut body = rest[..rest.len().min(entry.body_bytes as usize)].to_vec();
-    body.resize(entry.body_bytes as usize, 0);
-    body
 }

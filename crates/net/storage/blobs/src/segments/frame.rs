@@ -19,8 +19,8 @@ pub(super) const HEAD_BYTES: usize = 30;
 pub(super) enum Kind {
     Set = 1,
     Delete = 2,
-    /// Nothing. It ends a segment, and tells that all frames before it are durable.
-    Seal = 3,
+    /// Nothing. It follows a sync, so that damage in the last frames is not taken for a crash.
+    Mark = 3,
 }
 
 /// The content of a frame.
@@ -34,7 +34,7 @@ pub(super) struct Frame<'b> {
 }
 
 impl Frame<'_> {
-    pub(super) const SEAL: Self = Self { kind: Kind::Seal, key: &[], value: &[], body: &[] };
+    pub(super) const MARK: Self = Self { kind: Kind::Mark, key: &[], value: &[], body: &[] };
 
     pub(super) fn len(&self) -> usize {
         HEAD_BYTES + self.key.len() + self.value.len() + self.body.len()
@@ -67,7 +67,7 @@ impl Frame<'_> {
 fn parse(bytes: &[u8], seed: u64) -> Option<(Frame<'_>, u32)> {
     let (head, rest) = bytes.split_first_chunk::<HEAD_BYTES>()?;
     let kind =
-        [Kind::Set, Kind::Delete, Kind::Seal].into_iter().find(|kind| *kind as u8 == head[29])?;
+        [Kind::Set, Kind::Delete, Kind::Mark].into_iter().find(|kind| *kind as u8 == head[29])?;
     if head[..8] != xxh3_64_with_seed(&head[8..], seed).to_le_bytes() {
         return None;
     }

@@ -58,13 +58,13 @@ pub(super) struct Index {
 
 fn is_damage(error: &TreeError) -> bool {
     match error {
-        TreeError::Damaged { .. } => true,
+        // A changed bit may look like another version, and the index of another version can be built again too.
+        TreeError::Damaged { .. } | TreeError::Version(_) => true,
         TreeError::Io { error, .. } => {
             // Linux reports a sector that cannot be read as EIO.
             let is_unreadable = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
             is_unreadable || matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
         }
-        TreeError::Version(_) => false,
     }
 }
 

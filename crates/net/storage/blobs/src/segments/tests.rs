@@ -23,7 +23,11 @@ fn name(number: u64) -> Vec<u8> {
 }
 
 fn open(disk: &(impl Disk + Clone)) -> io::Result<Segments> {
-    Segments::open(Arc::new(disk.clone()), SIZES, 7)
+    open_at(disk, 0)
+}
+
+fn open_at(disk: &(impl Disk + Clone), first_number: u64) -> io::Result<Segments> {
+    Segments::open(Arc::new(disk.clone()), SIZES, Seeds { salt: 7, first_number })
 }
 
 fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
@@ -116,7 +120,7 @@ fn a_damaged_or_missing_file_of_the_index_loses_nothing() {
             let disk = disk.crash();
             match is_missing {
                 true => disk.remove(file).unwrap(),
-                false => disk.damage(file, |bytes| bytes[20] ^= 1),
+                false => disk.damage(file, |bytes| bytes[9] ^= 1),
             }
             let map = open(&disk).unwrap();
             if map.scan(&[1], &[u8::MAX], usize::MAX).is_err() {
@@ -142,6 +146,57 @@ fn a_compaction_moves_damaged_frames_too() {
 }
 
 #[test]
+fn damage_in_the_last_sync_costs_only_its_frame() {
+    let disk = CrashDisk::new(1);
+    let map = open(&disk).unwrap();
+    (0..3).for_each(|number| set(&map, number, &[1; 100]).unwrap());
+    map.sync().unwrap();
+    disk.damage(&disk.list().unwrap()[0], |bytes| bytes[100] ^= 1);
+    let map = open(&disk).unwrap();
+    assert_eq!(contents(&map).into_keys().collect::<Vec<_>>(), [name(1), name(2)]);
+    assert!(map.take_loss());
+}
+
+#[test]
+fn a_segment_that_was_missing_for_a_while_loses_nothing() {
+    for is_indexed in [true, false] {
+        let disk = CrashDisk::new(1);
+        let map = open_at(&disk, 100).unwrap();
+        (0..2).for_each(|number| set(&map, number, &[1; 300]).unwrap());
+        let file = disk.list().unwrap().remove(0);
+        map.sync().unwrap();
+        if is_indexed {
+            map.delete(&name(1)).unwrap();
+            map.checkpoint(&mut lock_for_disk(&map.writer)).unwrap();
+        }
+        disk.rename(&file, "away").unwrap();
+        let map = open_at(&disk, 200).unwrap();
+        assert_eq!(map.take_loss(), is_indexed);
+        set(&map, 2, b"new").unwrap();
+        map.tend(Thoroughness::Tight).unwrap();
+        map.checkpoint(&mut lock_for_disk(&map.writer)).unwrap();
+        disk.rename("away", &file).unwrap();
+        let map = open_at(&disk, 300).unwrap();
+        map.tend(Thoroughness::Tight).unwrap();
+        let found = contents(&map);
+        assert_eq!((&found[&name(0)][..], &found[&name(2)][..]), (&[1; 300][..], &b"new"[..]));
+    }
+}
+
+#[test]
+fn a_rebuild_that_has_failed_is_tried_again() {
+    let disk = CrashDisk::new(1);
+    let (map, model) = filled(&disk);
+    map.index.damaged(&"a test");
+    disk.set_faults(Faults { fail_after: Some((0, ErrorKind::StorageFull)) });
+    assert!(map.take_due() && map.tend(Thoroughness::Light).is_err());
+    disk.set_faults(Faults::default());
+    map.rest().unwrap();
+    assert!(map.take_due() && map.tend(Thoroughness::Light).is_ok());
+    assert_eq!(contents(&map), model);
+}
+
+#[test]
 fn nothing_is_written_after_a_failed_sync() {
     let disk = CrashDisk::new(1);
     let (map, _) = filled(&disk);
@@ -157,17 +212,22 @@ fn nothing_is_written_after_a_failed_sync() {
 fn a_full_disk_loses_nothing_and_deletions_make_room() {
     let disk = MemoryDisk::of_size(40_000);
     let map = open(&disk).unwrap();
-    let other = disk.create("other", 6_000).unwrap();
+    set(&map, 0, b"").and_then(|()| map.rest()).unwrap();
     let count = (0..).take_while(|number| set(&map, *number, &[1; 900]).is_ok()).count() as u64;
     map.sync().unwrap();
     drop(map);
     let map = open(&disk).unwrap();
     assert_eq!(contents(&map).len() as u64, count);
-    // The reserve that blobs leave.
-    other.set_len(0).unwrap();
-    (0..count).for_each(|number| map.delete(&name(number)).unwrap());
+    disk.create("other", disk.usage().unwrap().available_bytes).unwrap();
+    map.make_room().unwrap();
+    for number in 0..count {
+        map.delete(&name(number)).unwrap();
+        if number % 6 == 5 {
+            map.tend(Thoroughness::Tight).unwrap();
+        }
+    }
     map.tend(Thoroughness::Tight).unwrap();
-    assert!(disk.usage().unwrap().available_bytes > 30_000);
+    assert!(disk.usage().unwrap().available_bytes > 25_000);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Appends, syncs and checkpoints, and the replay of frames at a start.
+//! Appends, syncs and checkpoints.
 //!
 //! Invariants: a segment is durable before the next one begins; a process never appends to a segment of an
 //! earlier process; after a failed sync nothing is written, since Linux then forgets the unwritten pages.
@@ -12,13 +12,12 @@ use bytes::Bytes;
 use net_disk::DiskFile;
 use net_types::{lock, lock_for_disk};
 use net_wire::record;
-use net_wire::schema::{Input, Wire};
+use net_wire::schema::Wire;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::frame::{Frame, Kind, frames};
-use super::{Entry, Segments, UNINDEXED_SEGMENTS, file_name};
-use crate::limits::MAX_SEGMENT_BYTES;
-use crate::totals::{Change, Totals};
+use super::frame::{Frame, Kind};
+use super::{Entry, Seeds, Segments, UNINDEXED_SEGMENTS, file_name};
+use crate::totals::Change;
 
 /// A larger body has a write of its own, so that it is not copied.
 const COPIED_BYTES: usize = 64 << 10;
@@ -35,7 +34,7 @@ record! {
         pub live_bytes: u64,
     }
 
-    /// The note of a checkpoint. The [`Totals`] follow it.
+    /// The note of a checkpoint. The sums of all entries follow it.
     pub struct Checkpoint {
         /// The segment of the first frame that the index lacks.
         pub segment: u64,
@@ -53,6 +52,8 @@ pub(super) struct Open {
     salt: u64,
     file: Arc<dyn DiskFile>,
     len: u32,
+    /// The end of the last frame that is no mark.
+    changed: u32,
     synced: u32,
 }
 
@@ -60,18 +61,26 @@ pub(super) struct Open {
 pub(super) struct Writer {
     seed: u64,
     pub(super) open: Option<Open>,
-    next_number: u64,
+    pub(super) next_number: u64,
     pub(super) fills: BTreeMap<u64, Fill>,
     /// Bytes of frames since the last checkpoint.
     unindexed_bytes: u64,
+    /// Where the next frame was to be at the last look whether the map is quiet.
+    last_end: (u64, u32),
     /// Why a sync has failed.
     failure: Option<String>,
 }
 
 impl Writer {
-    pub(super) fn new(seed: u64) -> Self {
-        let fills = BTreeMap::new();
-        Self { seed, open: None, next_number: 0, fills, unindexed_bytes: 0, failure: None }
+    pub(super) fn new(Seeds { salt: seed, first_number: next_number }: Seeds) -> Self {
+        let (fills, last_end) = (BTreeMap::new(), (0, 0));
+        Self { seed, open: None, next_number, fills, unindexed_bytes: 0, last_end, failure: None }
+    }
+
+    /// Whether nothing was appended since the last call.
+    pub(super) fn is_quiet(&mut self) -> bool {
+        let end = self.end();
+        std::mem::replace(&mut self.last_end, end) == end
     }
 
     fn ensure_sound(&self) -> io::Result<()> {
@@ -90,12 +99,16 @@ impl Writer {
         self.ensure_sound()?;
         if let Some(open) = self.open.as_mut().filter(|open| open.number == synced.number) {
             open.synced = open.synced.max(synced.len);
+            // It reaches the disk with the next sync, or when the system writes it back.
+            let _ = open.write(Frame::MARK, Frame::MARK.checksum());
+            let (number, len) = (open.number, open.len);
+            self.fill(number).bytes = len.into();
         }
         Ok(())
     }
 
     fn unsynced(&self) -> Option<Open> {
-        self.open.clone().filter(|open| open.synced < open.len)
+        self.open.clone().filter(|open| open.synced < open.changed)
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -105,15 +118,10 @@ impl Writer {
 
     /// Ends the open segment.
     pub(super) fn seal(&mut self) -> io::Result<()> {
-        self.sync()?;
-        if let Some(mut open) = self.open.take() {
-            // Without it, damage near the end would only be taken for a torn end.
-            let _ = open.write(Frame::SEAL, Frame::SEAL.checksum());
-        }
-        Ok(())
+        self.sync().map(|()| self.open = None)
     }
 
-    fn fill(&mut self, number: u64) -> &mut Fill {
+    pub(super) fn fill(&mut self, number: u64) -> &mut Fill {
         self.fills.entry(number).or_insert(Fill { number, ..Fill::default() })
     }
 
@@ -148,7 +156,9 @@ impl Open {
 impl Segments {
     /// Returns once all changes before this call are durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        let wanted = lock_for_disk(&self.writer).end();
+        let open =
+            lock_for_disk(&self.writer).open.as_ref().map(|open| (open.number, open.changed));
+        let wanted = open.unwrap_or_default();
         let _turn = lock_for_disk(&self.syncing);
         let writer = lock_for_disk(&self.writer);
         writer.ensure_sound()?;
@@ -170,7 +180,7 @@ impl Segments {
         lock(&self.salts).insert(number, salt);
         writer.fill(number);
         self.disk.sync_dir()?;
-        Ok(Open { number, salt, file, len: 0, synced: 0 })
+        Ok(Open { number, salt, file, len: 0, changed: 0, synced: 0 })
     }
 
     /// Appends a frame that replaces the entry `old`.
@@ -197,13 +207,14 @@ impl Segments {
         };
         let open = writer.open.insert(open);
         let (number, offset) = (open.number, open.write(frame, checksum)?);
+        open.changed = open.len;
         writer.fill(number).bytes += frame.len() as u64;
         self.apply(writer, (number, offset), frame, old);
         Ok(())
     }
 
     /// Enters a frame that is in a segment into the index and the sums.
-    fn apply(
+    pub(super) fn apply(
         &self,
         writer: &mut Writer,
         (segment, offset): (u64, u32),
@@ -224,7 +235,7 @@ impl Segments {
         self.index.set(key, new);
     }
 
-    fn is_checkpoint_due(&self, writer: &Writer) -> bool {
+    pub(super) fn is_checkpoint_due(&self, writer: &Writer) -> bool {
         writer.unindexed_bytes >= UNINDEXED_SEGMENTS * u64::from(self.sizes.segment_bytes)
             || self.index.recent_changes() >= self.sizes.unindexed_changes
     }
@@ -235,7 +246,11 @@ impl Segments {
         self.checkpoint_at(writer, writer.end())
     }
 
-    fn checkpoint_at(&self, writer: &mut Writer, (segment, offset): (u64, u32)) -> io::Result<()> {
+    pub(super) fn checkpoint_at(
+        &self,
+        writer: &mut Writer,
+        (segment, offset): (u64, u32),
+    ) -> io::Result<()> {
         let mut note = Vec::new();
         Checkpoint { segment, offset, fills: writer.fills.values().copied().collect() }
             .put(&mut note);
@@ -243,71 +258,6 @@ impl Segments {
         self.index.checkpoint(&note)?;
         writer.unindexed_bytes = 0;
         self.is_due.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// The bytes of a segment from an offset on. Sectors that cannot be read are zeros, and so damage.
-    pub(super) fn read_segment(&self, number: u64, salt: u64, from: u32) -> io::Result<Vec<u8>> {
-        let file = self.disk.open(&file_name(number, salt))?;
-        // A killed process may have left frames that are not durable.
-        file.sync_data()?;
-        let len = file.len()?.min(2 * MAX_SEGMENT_BYTES).saturating_sub(from.into());
-        let mut bytes = vec![0; len as usize];
-        if file.read_at(&mut bytes, from.into()).is_err() {
-            for (page, offset) in bytes.chunks_mut(4 << 10).zip((from.into()..).step_by(4 << 10)) {
-                let _ = file.read_at(page, offset);
-            }
-        }
-        Ok(bytes)
-    }
-
-    /// Loads the last checkpoint, and applies the frames after it.
-    pub(super) fn recover(&self, writer: &mut Writer) -> io::Result<()> {
-        let (mut first, mut totals) = ((0, 0), Totals::default());
-        writer.fills.clear();
-        if let Some(note) = self.index.last_checkpoint()? {
-            let input = &mut Input::new(note);
-            let read = Checkpoint::take(input).and_then(|own| Ok((own, Totals::take(input)?)));
-            let (checkpoint, sums) = read.map_err(|error| self.index.damaged(&error))?;
-            (first, totals) = ((checkpoint.segment, checkpoint.offset), sums);
-            writer.fills.extend(checkpoint.fills.into_iter().map(|fill| (fill.number, fill)));
-        }
-        *lock(&self.totals) = totals;
-        let salts = lock(&self.salts).clone();
-        let last = salts.keys().copied().chain([first.0]).max().unwrap_or(0);
-        writer.next_number = writer.next_number.max(last + 1);
-        for (number, salt) in salts {
-            writer.fill(number);
-            if number >= first.0 {
-                self.replay(writer, (number, salt), if number == first.0 { first.1 } else { 0 })?;
-            }
-        }
-        Ok(())
-    }
-
-    fn replay(&self, writer: &mut Writer, (number, salt): (u64, u64), from: u32) -> io::Result<()> {
-        let bytes = self.read_segment(number, salt, from)?;
-        writer.fill(number).bytes = u64::from(from) + bytes.len() as u64;
-        for (offset, frame) in frames(&bytes, salt, from) {
-            if frame.kind != Kind::Seal {
-                self.apply(writer, (number, offset), frame, self.index.get_so_far(frame.key)?);
-            }
-        }
-        // A node must start on a full disk.
-        if self.is_checkpoint_due(writer) && self.checkpoint_at(writer, (number + 1, 0)).is_ok() {
-            self.index.merge()?;
-        }
-        Ok(())
-    }
-
-    /// Builds the index again from all segments. Reads and writes fail meanwhile.
-    pub(super) fn rebuild(&self) -> io::Result<()> {
-        let writer = &mut *lock_for_disk(&self.writer);
-        writer.seal()?;
-        self.index.clear()?;
-        self.recover(writer)?;
-        self.index.set_sound();
-        tracing::info!(target: "net::blobs", "the index of blobs is sound again");
         Ok(())
     }
 }

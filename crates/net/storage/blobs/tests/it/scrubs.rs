@@ -59,3 +59,20 @@ async fn a_damaged_copy_does_not_count_until_the_blob_is_stored_again() {
     put(&mesh, &unread, 1).await;
     assert_eq!([copies(hashes[0]).await, copies(hashes[1]).await], [(0, 1), (1, 0)]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_starts_with_a_lost_piece_notices_it_without_a_read() {
+    let mut mesh = Mesh::start(1).await;
+    let bytes = noise(1, 6_000_000);
+    let blob = put(&mesh, &bytes, 1).await;
+    // The new node gets a copy of the folder, since the old tasks may still hold the lock.
+    let mut copy = std::process::Command::new("cp");
+    assert!(copy.arg("-a").args([mesh.place(0), mesh.place(1)]).status().unwrap().success());
+    mesh.stop(0).await;
+    damage(&mesh.place(1), &bytes[..64]);
+    mesh.members.push(None);
+    mesh.start_member(1).await;
+    while mesh.blobs(1).info(blob).await.unwrap().unwrap().damaged.is_empty() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}

@@ -1,0 +1,35 @@
+//! What a store does for its own files: compactions, a check after a loss, and a reserve for a full disk.
+
+use std::sync::Arc;
+
+use crate::protocol::BlobResult;
+use crate::segments::Thoroughness;
+use crate::store::Store;
+
+impl Store {
+    /// Tends the files on a thread of its own.
+    pub(crate) fn tend(self: &Arc<Self>) {
+        let store = self.clone();
+        tokio::task::spawn_blocking(move || {
+            let tended = store.checked(store.segments.tend(Thoroughness::Light));
+            if let Err(error) = store.check_after_loss().and(tended) {
+                tracing::warn!(target: "net::blobs", %error, "cannot tend the files of blobs; retrying");
+            }
+        });
+    }
+
+    /// If frames or segments are gone, notes which blobs lack pieces. Reads only the index and the trees.
+    pub(crate) fn check_after_loss(&self) -> BlobResult<()> {
+        if !self.segments.take_loss() {
+            return Ok(());
+        }
+        let check = || {
+            self.checked(self.pieces.note_missing_segments())?;
+            self.for_each_record(|record| match record.is_copy() && !self.is_whole(&record)? {
+                true => self.note_damage(&record.hash),
+                false => Ok(()),
+            })
+        };
+        check().inspect_err(|_| self.segments.note_loss())
+    }
+}

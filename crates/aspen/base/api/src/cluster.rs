@@ -267,6 +267,8 @@ record! {
     pub struct KeyRevocation {
         /// What ends beside the tokens of the key. Kinds without such a credential are left out.
         pub ended: Vec<EndedCredentials> [MAX_CREDENTIAL_KINDS],
+        /// The time that holds: that of the request, or an earlier one with which the key was revoked before.
+        pub keep_before_ms: u64,
     }
 
     /// Done; there is nothing to add.
@@ -498,14 +500,19 @@ request! {
     /// that have the key in their [`Lineage`](crate::Lineage), such as the keys of nodes that it has added.
     /// This cannot be undone, and may be repeated.
     ///
-    /// `CONFLICT` if it would end the key of a member, or the key that has signed the caller's token.
+    /// `CONFLICT` if it would end the key of a member that is not to be expunged, or the caller's token.
     pub struct RevokeTokenKey {
         /// The key.
         pub key: EntityId,
         /// Keeps the credentials that were created before this time, in Unix milliseconds; 0 keeps none.
         pub keep_before_ms: u64,
-        /// Keeps the keys of these members, although the key has added them.
+        /// Keeps the keys of these present or former members, although the key has added them. `CONFLICT` for a
+        /// number that several keys have had.
         pub keep_members: Vec<MemberId> [MAX_CLUSTER_PEERS],
+        /// Keeps these keys in the same way.
+        pub keep_keys: Vec<EntityId> [MAX_CLUSTER_PEERS],
+        /// Expunges the members whose keys end, before any other node can join.
+        pub should_expunge: bool,
         /// Only tells what would end.
         pub is_dry_run: bool,
     }

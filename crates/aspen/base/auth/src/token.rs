@@ -198,6 +198,11 @@ pub fn revocation_key(token: &TokenId) -> Key {
     Key::new(format!("{REVOCATIONS}{token}")).expect("shorter than any limit, and ASCII")
 }
 
+/// The key of the row that lists a token which a member has signed for a caller. Such a token needs its row.
+pub fn issued_key(token: &TokenId) -> Key {
+    Key::new(format!("_sys:issued-token/{token}")).expect("shorter than any limit, and ASCII")
+}
+
 /// A token whose signature is its issuer's. Whether the issuer may say so is for a verifier.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {

@@ -33,6 +33,11 @@ pub enum Rejection {
     /// It, a token that it was delegated from, or the key of its issuer or sponsor was revoked.
     #[error("the token was revoked")]
     Revoked,
+    /// A member has signed it for a caller, and the cluster has no row for it.
+    #[error(
+        "the cluster does not list the token: it was revoked, or issued after the backup of a restore"
+    )]
+    Unlisted,
 }
 
 /// A token that holds for one session, and for how long.

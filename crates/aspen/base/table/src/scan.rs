@@ -33,6 +33,13 @@ pub struct Page<K, V> {
     pub revision: Revision,
 }
 
+/// How many damaged rows an answer leaves out, if the next answer continues after the key `next`. That answer
+/// counts the later ones.
+pub fn count_damaged(damaged: &[Key], next: Option<&Key>) -> u32 {
+    let own = damaged.iter().filter(|key| next.is_none_or(|next| key.as_bytes() < next.as_bytes()));
+    own.count().try_into().unwrap_or(u32::MAX)
+}
+
 impl<K, V> Page<K, V> {
     /// The rows, or `INTERNAL_ERROR` if one is damaged. For readers that would do harm with a part of the rows.
     pub fn complete(self) -> Result<Vec<Row<K, V>>, ApiError> {

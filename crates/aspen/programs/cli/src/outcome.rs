@@ -47,6 +47,23 @@ impl Outcome {
         Self { note: Some(note.into()), ..self }
     }
 
+    /// Adds a line to the note.
+    pub(crate) fn and_note(mut self, line: &str) -> Self {
+        let earlier = self.note.take().map(|note| note + "\n").unwrap_or_default();
+        self.with_note(earlier + line)
+    }
+
+    /// Says how many damaged rows a list leaves out.
+    pub(crate) fn with_damaged(mut self, count: u32) -> Self {
+        self.json["damaged_count"] = count.into();
+        match count {
+            0 => self,
+            _ => self.and_note(&format!(
+                "warning: {count} damaged rows are left out; the leader's log names them"
+            )),
+        }
+    }
+
     /// Prints it, and gives its exit code.
     pub(crate) fn print(&self, printer: &Printer) -> ExitCode {
         if let Err(failure) = printer.result(&self.json, &self.text) {

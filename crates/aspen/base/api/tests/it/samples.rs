@@ -211,9 +211,12 @@ fn member_samples() -> Vec<Sample> {
                 key: token_key().key,
                 keep_before_ms: 300,
                 keep_members: vec![MemberId(3)],
+                keep_keys: vec![token_key().key],
+                should_expunge: false,
                 is_dry_run: true,
             },
             KeyRevocation {
+                keep_before_ms: 300,
                 ended: vec![EndedCredentials {
                     kind: "k".into(),
                     count: 2,

@@ -159,17 +159,19 @@ fn missing(name: &Domain, record_type: Option<RecordType>) -> String {
 async fn list(client: &Client, prefix: String, limit: usize) -> Result<Outcome, Failure> {
     let page = limit.clamp(1, MAX_DNS_RESULTS) as u32;
     let mut pages = client.pages(DnsScanRecords { prefix, limit: page, after: None });
-    let mut records = Vec::new();
+    let (mut records, mut damaged) = (Vec::new(), 0);
     while records.len() < limit
         && let Some(page) = pages.next().await
     {
-        records.extend(page?.records);
+        let page = page?;
+        damaged = page.damaged_count.saturating_add(damaged);
+        records.extend(page.records);
     }
     let is_truncated = records.len() > limit || pages.request().is_some();
     records.truncate(limit);
-    let outcome = listed(&records, is_truncated);
+    let outcome = listed(&records, is_truncated).with_damaged(damaged);
     match is_truncated {
-        true => Ok(outcome.with_note("there are more records; show them with --limit")),
+        true => Ok(outcome.and_note("there are more records; show them with --limit")),
         false => Ok(outcome),
     }
 }

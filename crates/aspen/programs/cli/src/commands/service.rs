@@ -305,20 +305,23 @@ async fn discover(
     limit: usize,
 ) -> Result<Outcome, Failure> {
     let mut pages = client.pages(request);
-    let mut found = Vec::new();
+    let (mut found, mut damaged) = (Vec::new(), 0);
     while found.len() < limit
         && let Some(page) = pages.next().await
     {
-        found.extend(page?.instances);
+        let page = page?;
+        damaged = page.damaged_count.saturating_add(damaged);
+        found.extend(page.instances);
     }
     let is_truncated = found.len() > limit || pages.request().is_some();
     found.truncate(limit);
     let shown: Vec<_> = found.iter().map(instance).collect();
     let json = json!({ "count": shown.len(), "instances": shown, "is_truncated": is_truncated });
     let lines: Vec<_> = found.iter().map(line).collect();
-    let outcome = Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") };
+    let outcome =
+        Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged);
     match is_truncated {
-        true => Ok(outcome.with_note("there are more instances; show them with --limit")),
+        true => Ok(outcome.and_note("there are more instances; show them with --limit")),
         false => Ok(outcome),
     }
 }
@@ -326,14 +329,16 @@ async fn discover(
 async fn list(client: &Client, prefix: String) -> Result<Outcome, Failure> {
     let list = ServiceList { prefix, limit: MAX_SERVICE_RESULTS as u32, after: None };
     let mut pages = client.pages(list);
-    let mut services = Vec::new();
+    let (mut services, mut damaged) = (Vec::new(), 0);
     while let Some(page) = pages.next().await {
-        services.extend(page?.services.into_iter().map(|service| service.name));
+        let page = page?;
+        damaged = page.damaged_count.saturating_add(damaged);
+        services.extend(page.services.into_iter().map(|service| service.name));
     }
     let names: Vec<_> = services.iter().map(|name| json_value(name.as_bytes())).collect();
     let lines: Vec<_> = services.iter().map(|name| shown_value(name.as_bytes())).collect();
     let json = json!({ "count": names.len(), "services": names });
-    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") })
+    Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }.with_damaged(damaged))
 }
 
 /// An instance as JSON.

@@ -77,25 +77,17 @@ fn rows(name: &str, page: TablePage, limit: usize) -> Outcome {
         all.push(cells().map(|(column, cell)| (column.name.clone(), value(cell))).collect());
     }
     let is_truncated = rows.len() > limit;
-    let notes = [
-        is_truncated
-            .then(|| format!("these are the first {limit} rows; raise --limit to see more")),
-        (damaged_count > 0).then(|| {
-            format!(
-                "warning: {damaged_count} damaged rows are left out; the leader's log names them"
-            )
-        }),
-    ];
+    let note = is_truncated
+        .then(|| format!("these are the first {limit} rows; raise --limit to see more"));
     let json = json!({
         "table": name,
         "revision": revision.0,
         "count": all.len(),
         "is_truncated": is_truncated,
-        "damaged_count": damaged_count,
         "rows": all,
     });
-    let note = notes.into_iter().flatten().reduce(|first, second| format!("{first}\n{second}"));
     Outcome { note, ..Outcome::new(json, text.lines(usize::MAX).join("\n")) }
+        .with_damaged(damaged_count)
 }
 
 fn title(ColumnInfo { name, column_type }: &ColumnInfo) -> String {

@@ -48,7 +48,7 @@ its issuer.
 
 Examples:
   aspen-cli token revoke-key <64 hex> --dry-run
-  aspen-cli token revoke-key <64 hex> --keep-member 2,3
+  aspen-cli token revoke-key <64 hex> --keep-member 2,3 --expunge-others
   aspen-cli token revoke-key <64 hex> --keep-before 2026-03-01T08:00:00Z
   aspen-cli token revoke-key <64 hex> --keep-before now --yes       # the disk was never out of your hands")]
     RevokeKey(revoke_key::Arguments),

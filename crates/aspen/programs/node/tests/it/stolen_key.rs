@@ -11,7 +11,7 @@ use crate::cluster::{TIMING, join_with, start};
 use crate::git::{Work, url};
 use crate::process::{Node, until};
 use crate::token_keys::{GUARD, signed, with};
-use crate::tokens::issued;
+use crate::tokens::{guarded, issued};
 
 /// The status and the JSON of an answer, once the node can give one.
 fn http(url: &str, options: &[&str]) -> (u32, Value) {
@@ -182,7 +182,8 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     loot.assert_work(&node, true);
     more_loot.assert_work(&node, true);
     revoke(&["--keep-before", &safe, "--yes"]).json();
-    assert_eq!(revoke(&["--keep-before", "now", "--yes"]).refusal(), (1, "CONFLICT".into()));
+    // A later time brings nothing back.
+    revoke(&["--keep-before", "now", "--yes"]).json();
 
     // A restart leaves only what the store has.
     let path = node.folder().to_owned();
@@ -202,4 +203,43 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     run(&node, &admin, &format!("token revoke-key {key} --keep-member {two} --yes"));
     old.assert_work(&node, false);
     others.assert_work(&node, true);
+}
+
+#[test]
+fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
+    let folder = TempDir::new().unwrap();
+    let (first, cli, stolen) = guarded(&folder);
+    let (key, as_thief) = (first.field("entity_id"), ["--token", stolen.as_str()]);
+    let (node, two) = join_with(&folder, "2", &cli, &first, &[GUARD], &as_thief);
+    let admin = signed(&folder, &node, "admin");
+    run(&first, &stolen, &format!("cluster change-membership {two} --force"));
+    until("the second node to lead alone", || {
+        let nodes = run(&node, &admin, "cluster status")["nodes"].take();
+        (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())
+    });
+    first.kill();
+    let flags = [GUARD, "--node-id", "3"];
+    let (honest, _) = join_with(&folder, "3", &Cli::of(&node), &node, &flags, &as_thief);
+    let (honest_key, honest_token) = (honest.field("entity_id"), signed(&folder, &honest, "admin"));
+    honest.kill();
+    run(&node, &stolen, "cluster expunge 3");
+    let (mole, _) = join_with(&folder, "4", &Cli::of(&node), &node, &flags, &as_thief);
+    let accomplice = signed(&folder, &mole, "admin");
+
+    let revoke = |keep: &str, more: &[&str]| {
+        let command = ["token", "revoke-key", &key, "--yes", "--keep-member", keep];
+        with(&node, &admin, &[&command, more].concat())
+    };
+    let refused = revoke(&format!("{two},3"), &["--expunge-others"]);
+    assert!(refused.stderr.contains("several keys"), "{}", refused.stderr);
+    let refused = revoke(&honest_key, &["--expunge-others"]);
+    assert!(refused.stderr.contains("which leads"), "{}", refused.stderr);
+    let keep = format!("{two},{honest_key}");
+    assert_eq!(revoke(&keep, &[]).refusal(), (1, "CONFLICT".into()));
+    revoke(&keep, &["--expunge-others"]).json();
+    let status = run(&node, &honest_token, "cluster status");
+    assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
+    for token in [&stolen, &accomplice] {
+        assert_eq!(with(&node, token, &["cluster", "status"]).code, 5);
+    }
 }

@@ -84,7 +84,11 @@ fn tokens_and_revocations_survive_a_restore_and_new_keys_count_only_in_their_clu
     let backup = folder.path().join("backup").display().to_string();
     with(&first, &root, &["kv", "set", "app/a", "1"]).json();
     with(&first, &root, &["token", "revoke", &revoked]).json();
+    let issue =
+        |name| issued(&folder, &Cli::of(&first), &["--token", &root, "repo", "token", name]);
+    let earlier = issue("earlier");
     with(&first, &root, &["cluster", "backup", &backup]).json();
+    let later = issue("later");
     let seed = std::fs::read_to_string(key_file(&first)).unwrap();
     let seed = data_encoding::HEXLOWER.decode(seed.trim().as_bytes()).unwrap();
     assert!(!std::fs::read(&backup).unwrap().windows(seed.len()).any(|bytes| bytes == seed));
@@ -94,6 +98,8 @@ fn tokens_and_revocations_survive_a_restore_and_new_keys_count_only_in_their_clu
         assert_eq!(with(node, &app, &["kv", "get", "app/a"]).json()["value"], "1");
         assert_eq!(state_of(node, &root, &node.field("entity_id")), json!("member"));
         assert_refused(node, &revoked, "revoked");
+        with(node, &earlier, &["repo", "ls"]).json();
+        assert_refused(node, &later, "does not list");
     }
     let new = signed(&folder, &one, "admin");
     assert_refused(&first, &new, "not trusted");

@@ -1,9 +1,10 @@
 //! Revokes the key of a former member, with the keys and credentials that descend from it.
 //!
 //! Invariants: the rows that revoke keys decide, since each use of a credential reads them; deleting the
-//! credentials only cleans up; the key of a member is never revoked; a repetition finishes the work.
+//! credentials only cleans up; a member whose key is revoked is expunged before another node can join; a
+//! repetition finishes the work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_api::cluster::{EndedCredential, EndedCredentials, KeyRevocation, RevokeTokenKey};
 use aspen_api::codec::Wire;
@@ -79,12 +80,14 @@ impl ClusterNode {
     pub(crate) async fn revoke_token_key(
         &self,
         caller: &Caller,
-        request: RevokeTokenKey,
+        mut request: RevokeTokenKey,
     ) -> Result<KeyRevocation, ApiError> {
         self.ensure_members_sign()?;
         // The gate holds only on this node, so nothing below is passed on to another leader.
         let gate = self.0.members.keys_gate.write().await;
+        request.keep_before_ms = self.safe_time(&request).await?;
         let (revoked, keys) = self.plan(&request).await?;
+        let (leaving, members) = self.leaving(&revoked, request.should_expunge)?;
         ensure(revoked.ends(&self.lineage_of(caller).await?).is_none(), || {
             conflict(
                 "this would end your own token. First create another one on a member, and use it here: \
@@ -95,14 +98,60 @@ impl ClusterNode {
             self.write_revocations(&revoked).await?;
             let (key, keep_before_ms) = (request.key, request.keep_before_ms);
             tracing::info!(entity_id = %key, keep_before_ms, "the tokens of a key are revoked");
+            for id in leaving {
+                self.0.members.expunge(id).await?;
+            }
         }
         drop(gate);
-        let mut ended = vec![keys];
+        let mut ended = vec![members, keys];
         for table in self.0.credentials.get().into_iter().flatten() {
             ended.push(self.end_rows(*table, &revoked, request.is_dry_run).await?);
         }
         ended.retain(|kind| kind.count > 0);
-        Ok(KeyRevocation { ended })
+        Ok(KeyRevocation { ended, keep_before_ms: request.keep_before_ms })
+    }
+
+    /// The time before which credentials are kept. A repetition with a later time brings nothing back.
+    async fn safe_time(&self, request: &RevokeTokenKey) -> Result<u64, ApiError> {
+        ensure(request.keep_before_ms <= self.wall().0 + CLOCK_SKEW_MS, || {
+            invalid(
+                "--keep-before is in the future of the cluster's clock; give a time before the theft",
+            )
+        })?;
+        let earlier = Store(self.0.replica.clone()).get(key_revocation(&request.key)).await?.item;
+        Ok(earlier.map_or(u64::MAX, |row| kept_before(&row)).min(request.keep_before_ms))
+    }
+
+    /// The members whose keys end, also for people. Only the operator knows whether they belong to a thief.
+    fn leaving(
+        &self,
+        revoked: &Revoked,
+        should_expunge: bool,
+    ) -> Result<(Vec<MemberId>, EndedCredentials), ApiError> {
+        let (mut ids, mut ended) = (Vec::new(), none_of("member"));
+        for member in self.cluster_state().nodes {
+            let (id, key) = (member.node_id, member.addr.entity_id);
+            if revoked.0.contains_key(&key) {
+                ids.push(id);
+                add(&mut ended, format!("node {id}"), &Sponsor { key, since_ms: Sponsor::BOUND });
+            }
+        }
+        ensure(should_expunge || ids.is_empty(), || {
+            let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
+            conflict(format!(
+                "the key has added members, and a member may do everything. Name those that you know with \
+                 --keep-member, and pass --expunge-others to remove the rest. The members: {}",
+                ids.join(",")
+            ))
+        })?;
+        let own = self.member_id();
+        ensure(!ids.contains(&own), || {
+            conflict(format!(
+                "this would expunge node {own}, which leads. Name it with --keep-member if you know it; else \
+                 first run \"aspen-cli cluster expunge {own}\""
+            ))
+        })?;
+        Ok((ids, ended))
     }
 
     /// Checks a request. Returns all keys that it revokes, and the added ones among them for people.
@@ -110,7 +159,7 @@ impl ClusterNode {
         &self,
         request: &RevokeTokenKey,
     ) -> Result<(Revoked, EndedCredentials), ApiError> {
-        let RevokeTokenKey { key, keep_before_ms, keep_members, .. } = request;
+        let RevokeTokenKey { key, keep_before_ms, keep_members, keep_keys, .. } = request;
         let store = Store(self.0.replica.clone());
         let rows = TOKEN_KEYS.scan().all(&store).await?.complete()?.into_iter();
         let mut others: BTreeMap<EntityId, _> =
@@ -124,27 +173,27 @@ impl ClusterNode {
                  cluster expunge {id}\""
             )));
         }
+        let mut kept = keep_keys.clone();
+        for id in keep_members {
+            let recorded = others.iter().filter(|(_, owner)| owner.node_id == *id);
+            kept.push(only_key(
+                *id,
+                recorded.map(|(key, _)| key).chain(members.get(id)).collect(),
+            )?);
+        }
         ensure(others.remove(key).is_some(), || {
             let text = "the cluster has no such key; list the keys with \"aspen-cli token keys\"";
             ApiError::new(ErrorCode::NotFound, text)
         })?;
-        ensure(*keep_before_ms <= self.wall().0 + CLOCK_SKEW_MS, || {
-            invalid(
-                "--keep-before is in the future of the cluster's clock; give a time before the theft",
-            )
-        })?;
-        let earlier = store.get(key_revocation(key)).await?.item;
-        ensure(earlier.is_none_or(|row| *keep_before_ms <= kept_before(&row)), || {
-            conflict("the key is revoked already, and a later --keep-before brings nothing back")
-        })?;
-        for id in keep_members {
-            let unknown = || invalid(format!("--keep-member: node {id} is no member"));
-            others.remove(members.get(id).ok_or_else(unknown)?);
+        if let Some(unknown) = kept.iter().find(|key| !others.contains_key(key)) {
+            return Err(invalid(format!(
+                "--keep-member: {unknown} is not the key of another node"
+            )));
         }
+        others.retain(|key, _| !kept.contains(key));
         let mut revoked = Revoked(BTreeMap::from([(*key, *keep_before_ms)]));
         let keys = revoked.spread(others);
-        let added = members.iter().filter(|(_, own)| revoked.0.contains_key(own));
-        ensure_no_members(added.map(|(id, _)| *id)).map(|()| (revoked, keys))
+        Ok((revoked, keys))
     }
 
     async fn write_revocations(&self, revoked: &Revoked) -> Result<(), ApiError> {
@@ -191,14 +240,15 @@ impl ClusterNode {
     }
 }
 
-/// `CONFLICT` if the key has added members. Only the operator knows whether they belong to a thief.
-fn ensure_no_members(added: impl Iterator<Item = MemberId>) -> Result<(), ApiError> {
-    let ids: Vec<_> = added.map(|id| id.to_string()).collect();
-    ensure(ids.is_empty(), || {
+/// The key that a node's number means. Who adds a node chooses its number, so a thief can reuse one.
+fn only_key(id: MemberId, mut keys: BTreeSet<&EntityId>) -> Result<EntityId, ApiError> {
+    let unknown = || invalid(format!("--keep-member: the cluster has never had a node {id}"));
+    let key = *keys.pop_first().ok_or_else(unknown)?;
+    ensure(keys.is_empty(), || {
         conflict(format!(
-            "the key has added members, and a member may do everything. Remove a member that you do not know \
-             with \"aspen-cli cluster expunge ID\", and name the others with --keep-member. The members: {}",
-            ids.join(",")
+            "--keep-member: several keys have had the number {id}, and one may be a thief's. Pass the key in \
+             place of the number. Take it from your own machine: its node prints it as entity_id when it starts"
         ))
-    })
+    })?;
+    Ok(key)
 }

@@ -8,10 +8,10 @@ use aspen_api::kv::{Consistency, ReadKey};
 use aspen_api::lease::{LeaseKeepalive, LeaseKeepaliveResult};
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
 use aspen_api::{
-    ApiError, ErrorCode, KeySet, Lineage, Request, RequestFrame, RequestId, Response,
-    unreadable_answer,
+    ApiError, ErrorCode, KeySet, KeyValueStore, Lineage, Request, RequestFrame, RequestId,
+    Response, unreadable_answer,
 };
-use aspen_auth::{Rejection, TokenId, has_ended, revocation_key};
+use aspen_auth::{Rejection, TokenId, has_ended, issued_key, revocation_key};
 use aspen_kv::{Command, Mutation, Query, ReplicatedState, Reply, Store, Watchers};
 use bytes::Bytes;
 use net_types::{EntityId, PeerAddr};
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::read::Reader;
 use super::write::{Keepalives, Proposer};
-use crate::condition::ensure;
+use crate::condition::{ensure, unavailable};
 
 /// Time for the cluster to elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
@@ -54,7 +54,27 @@ pub(super) async fn ensure_none_revoked(
         let found = reader.answer(consistency, &read).await?;
         ensure(found.item.is_none(), revoked)?;
     }
-    ensure(!has_ended(&sponsors, &Store(replica), consistency).await?, revoked)
+    ensure(!has_ended(&sponsors, &Store(replica.clone()), consistency).await?, revoked)?;
+    match tokens.first() {
+        Some(token) if !sponsors.sponsors.is_empty() => ensure_listed(replica, token).await,
+        _ => Ok(()),
+    }
+}
+
+/// `UNAUTHORIZED` if the cluster has no row for a token that a member has signed for a caller. A restored
+/// cluster trusts the signer, but knows neither the later tokens nor the later keys that have asked for them.
+async fn ensure_listed(replica: Replica, token: &TokenId) -> Result<(), ApiError> {
+    let read = ReadKey { key: issued_key(token), consistency: Consistency::Stale, revision: None };
+    if replica.reader.answer(Consistency::Stale, &read).await?.item.is_some() {
+        return Ok(());
+    }
+    // This node may lag, and git erases a saved password after `UNAUTHORIZED`. So only the leader says no.
+    let found = Store(Forwarding(replica)).get(read.key).await.map_err(|error| {
+        unavailable(&format!("this node cannot check the token; try again: {}", error.message))
+    })?;
+    ensure(found.item.is_some(), || {
+        ApiError::new(ErrorCode::Unauthorized, Rejection::Unlisted.to_string())
+    })
 }
 
 impl ReplicatedState for Replica {

@@ -68,6 +68,8 @@ async fn a_stolen_member_leaves_no_node_behind_that_it_has_added_or_is_adding() 
     assert!(begun.is_err(), "it waits for the answer of node 5");
 
     let revoke = RevokeTokenKey {
+        keep_keys: vec![],
+        should_expunge: false,
         key: entity(2),
         keep_before_ms: 0,
         keep_members: Vec::new(),

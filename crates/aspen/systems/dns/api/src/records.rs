@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_table::{AnyStore, Row, RowKey, Scan, Transactor, Txn};
+use aspen_table::{AnyStore, Row, RowKey, Scan, Transactor, Txn, count_damaged};
 use bytes::Bytes;
 
 use crate::limits::{MAX_DNS_ALIASES, MAX_DNS_RESULT_BYTES, MAX_DNS_RESULTS, MAX_DNS_TTL};
@@ -155,21 +155,24 @@ pub(crate) async fn scan(
     let after = after.map(|key| RECORDS.parse(&key).ok_or_else(unknown)).transpose()?;
     let scan = RECORDS.scan().starting_with(&prefix.to_ascii_lowercase());
     let mut scan = scan.continuing(after.as_ref()).limit(limit + 1);
-    let (mut records, mut bytes) = (Vec::<DnsRecord>::new(), 0);
+    let (mut records, mut bytes, mut damaged) = (Vec::<DnsRecord>::new(), 0, Vec::new());
     while let Some(page) = scan.next_page(&*store).await? {
+        damaged.extend(page.damaged);
         for Row { key: (domain, _), value, .. } in page.rows {
             if records.len() == limit || bytes > MAX_DNS_RESULT_BYTES {
                 let last = records
                     .last()
                     .map(|last| RECORDS.key(&(last.domain.clone(), last.record_type)));
-                return Ok(DnsScanned { records, next_after: last.transpose()? });
+                let next_after = last.transpose()?;
+                let damaged_count = count_damaged(&damaged, next_after.as_ref());
+                return Ok(DnsScanned { records, next_after, damaged_count });
             }
             let record = shown(domain, value.ttl_seconds, &value.data);
             bytes += record.data_json.len();
             records.push(record);
         }
     }
-    Ok(DnsScanned { records, next_after: None })
+    Ok(DnsScanned { records, next_after: None, damaged_count: count_damaged(&damaged, None) })
 }
 
 /// Reads what a lookup of a name may need.

@@ -53,6 +53,8 @@ record! {
         pub records: Vec<DnsRecord> [MAX_DNS_RESULTS],
         /// Where the next page begins; absent on the last page.
         pub next_after: Option<Key>,
+        /// How many damaged rows are left out.
+        pub damaged_count: u32,
     }
 
     /// The answer to [`DnsResolve`].
@@ -89,6 +91,8 @@ record! {
         pub zones: Vec<DnsZone> [MAX_DNS_RESULTS],
         /// The name behind which there are more; absent on the last page.
         pub next_after: Option<Domain>,
+        /// How many damaged rows are left out.
+        pub damaged_count: u32,
     }
 
     /// The answer to [`DnsDeleteZone`].

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
-use aspen_table::{AnyStore, Row, Transactor, Txn};
+use aspen_table::{AnyStore, Row, Transactor, Txn, count_damaged};
 
 use crate::Domain;
 use crate::records::{check_limit, ensure_own, ensure_ttl};
@@ -73,7 +73,13 @@ pub(crate) async fn list(
 ) -> Result<DnsZonesListed, ApiError> {
     let page =
         ZONES.scan().continuing(after.as_ref()).limit(check_limit(limit)?).page(&*store).await?;
-    Ok(DnsZonesListed { zones: shown(&store, page.rows).await?, next_after: page.next })
+    let next = page.next.as_ref().map(|name| ZONES.key(name)).transpose()?;
+    let damaged_count = count_damaged(&page.damaged, next.as_ref());
+    Ok(DnsZonesListed {
+        zones: shown(&store, page.rows).await?,
+        next_after: page.next,
+        damaged_count,
+    })
 }
 
 /// Deletes all records of a zone, in several steps. Returns how many there were.

@@ -1,11 +1,12 @@
 //! The tokens that members have signed for people.
 //!
 //! The store lists each of them, under `_sys:issued-token/ID`. So a person's tokens can be revoked by name.
+//! A token without its row is refused.
 
 use aspen_api::kv::{Lifetime, WriteOperation};
 use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, Scope};
-use aspen_auth::{Audience, Claims, Token, TokenId, Verified, revocation_key};
+use aspen_auth::{Audience, Claims, Token, TokenId, revocation_key};
 use aspen_forge::limits::{MAX_ISSUED_TOKEN_SECONDS, MAX_ISSUED_TOKENS};
 use aspen_forge::requests::{IssueToken, IssuedToken, ListedToken, RevokeTokens, TokenList};
 use data_encoding::HEXLOWER;
@@ -58,12 +59,16 @@ impl Forge {
         let claims =
             Claims::root(issuer, Audience::Bearer {}, capabilities.clone(), now, now + ttl_seconds);
         let nonce = Some([random(), random()].map(u64::to_le_bytes).concat().into());
-        let token = Claims { nonce, ..claims }
-            .sponsored(&self.site.lineage(caller).await?)
-            .named(&holder)
-            .and_then(|claims| Token::sign_with(claims, &*self.site.sign))
-            .map_err(|error| invalid(error.to_string()))?;
-        let lineage = self.ensure_trusted(&token).await?.lineage();
+        let claims = Claims { nonce, ..claims }.named(&holder);
+        let claims = claims.map_err(|error| invalid(error.to_string()))?;
+        let sign = |claims| {
+            Token::sign_with(claims, &*self.site.sign).map_err(|error| invalid(error.to_string()))
+        };
+        // Without sponsors a token needs no row, so this one tests the signer alone. It is dropped.
+        self.ensure_trusted(&sign(claims.clone())?).await?;
+        let sponsors = self.site.lineage(caller).await?;
+        let token = sign(claims.sponsored(&sponsors))?;
+        let lineage = sponsors.bound_to(issuer);
         let _adding = self.creating.lock().await;
         if self.listed(true).await?.len() >= MAX_ISSUED_TOKENS {
             let advice = "revoke some with \"aspen-cli repo revoke\"";
@@ -75,14 +80,14 @@ impl Forge {
         Ok(IssuedToken { token: token.to_text(), expires_ms })
     }
 
-    async fn ensure_trusted(&self, token: &Token) -> ApiResult<Verified> {
+    async fn ensure_trusted(&self, token: &Token) -> ApiResult<()> {
         match (self.site.check_token)(Origin::Process, token.record().clone()).await {
             Err(error) if error.code == ErrorCode::Unauthorized => {
                 let text = "the cluster trusts only the keys of --trusted-root-key; create the token with \
                             \"aspen-cli token create --name NAME\" and one of these keys";
                 Err(ApiError::new(ErrorCode::FeatureDisabled, text))
             }
-            checked => checked,
+            checked => checked.map(drop),
         }
     }
 

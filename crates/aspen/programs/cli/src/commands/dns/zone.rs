@@ -86,14 +86,17 @@ pub(super) async fn run(client: &Client, command: ZoneCommand) -> Result<Outcome
         ZoneCommand::Ls => {
             let mut pages =
                 client.pages(DnsListZones { limit: MAX_DNS_RESULTS as u32, after: None });
-            let mut zones = Vec::new();
+            let (mut zones, mut damaged) = (Vec::new(), 0);
             while let Some(page) = pages.next().await {
-                zones.extend(page?.zones);
+                let page = page?;
+                damaged = page.damaged_count.saturating_add(damaged);
+                zones.extend(page.zones);
             }
             let shown: Vec<_> = zones.iter().map(document).collect();
             let lines: Vec<_> = zones.iter().map(line).collect();
             let json = json!({ "count": shown.len(), "zones": shown });
-            Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") })
+            Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }
+                .with_damaged(damaged))
         }
         ZoneCommand::Show { name } => {
             let zone = get(client, &name).await?;

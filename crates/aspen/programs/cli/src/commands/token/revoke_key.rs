@@ -1,7 +1,7 @@
 //! `token revoke-key`: shows what ends with a key, asks, and revokes it.
 
 use aspen_api::MemberId;
-use aspen_api::cluster::{EndedCredentials, GetTime, RevokeTokenKey};
+use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
 use aspen_client::Client;
 use clap::Args;
 use net_commands::input::confirm;
@@ -15,8 +15,9 @@ use crate::outcome::{Failure, Outcome};
 
 /// An administrator's token can do more than create credentials.
 const AFTER_A_THEFT: &str = "\
-if the key was stolen: the thief could read all secrets and S3 keys, issue certificates, and change data, hooks, \
-schedules, plugins, policies and roles. A revocation does not undo that: see docs/cluster.md";
+if the key was stolen: the thief could read all secrets and S3 keys, issue certificates, and change data, policies \
+and roles. A revocation does not undo that. Also remove what you do not know from `operator ls`, `ice ls`, \
+`daemon ls`, `job ls`, `job schedule ls`, `hook ls`, `plugin ls` and `plugin-keys ls`: see docs/cluster.md";
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -27,15 +28,32 @@ pub(crate) struct Arguments {
     /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
     #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
     keep_before: Option<SafeTime>,
-    /// Keep members that the key's tokens have added. Name only the nodes that you know.
-    #[arg(long, value_name = "NODE_ID", value_delimiter = ',')]
-    keep_member: Vec<u64>,
+    /// Keep nodes that the key's tokens have added, by number or by key. Name only the nodes that you know.
+    #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = parse_node)]
+    keep_member: Vec<Node>,
+    /// Expunge the members that the key's tokens have added and that are not kept, in the same step.
+    #[arg(long)]
+    expunge_others: bool,
     /// Only show what would end.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask.
     #[arg(long)]
     yes: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Node {
+    Number(MemberId),
+    Key(EntityId),
+}
+
+fn parse_node(text: &str) -> Result<Node, &'static str> {
+    let number = |_| text.parse().map(|id| Node::Number(MemberId(id)));
+    text.parse()
+        .map(Node::Key)
+        .or_else(number)
+        .map_err(|_| "expected the number or the key of a node")
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,14 +76,26 @@ fn parse_safe_time(text: &str) -> Result<SafeTime, &'static str> {
 }
 
 pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome, Failure> {
-    let Arguments { key, keep_before, keep_member, dry_run, yes } = arguments;
+    let Arguments { key, keep_before, keep_member, expunge_others, dry_run, yes } = arguments;
     let keep_before_ms = match keep_before {
         None => 0,
         Some(SafeTime::At(ms)) => ms,
         Some(SafeTime::Now) => client.send(GetTime {}).await?.wall_ms,
     };
-    let keep_members = keep_member.into_iter().map(MemberId).collect();
-    let request = RevokeTokenKey { key, keep_before_ms, keep_members, is_dry_run: dry_run };
+    let mut request = RevokeTokenKey {
+        key,
+        keep_before_ms,
+        keep_members: Vec::new(),
+        keep_keys: Vec::new(),
+        should_expunge: expunge_others,
+        is_dry_run: dry_run,
+    };
+    for node in keep_member {
+        match node {
+            Node::Number(id) => request.keep_members.push(id),
+            Node::Key(key) => request.keep_keys.push(key),
+        }
+    }
     if !yes && !dry_run {
         let ended =
             client.send(RevokeTokenKey { is_dry_run: true, ..request.clone() }).await?.ended;
@@ -78,15 +108,20 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
             ),
         })?;
     }
-    let ended = client.send(request).await?.ended;
+    let KeyRevocation { ended, keep_before_ms: kept_ms } = client.send(request).await?;
     let json = json!({
         "status": "success",
         "key": key.to_string(),
         "is_dry_run": dry_run,
+        "keep_before_ms": kept_ms,
         "ended": ended.iter().map(described).collect::<Vec<_>>(),
     });
-    let outcome = table(json, &rows(&ended), "");
-    Ok(outcome.with_note(match dry_run {
+    let mut outcome = table(json, &rows(&ended), "");
+    if kept_ms < keep_before_ms {
+        outcome = outcome
+            .with_note("the key was revoked already; a later --keep-before brings nothing back");
+    }
+    Ok(outcome.and_note(match dry_run {
         true => "nothing was changed. All tokens that the key has signed would end too",
         false => AFTER_A_THEFT,
     }))

@@ -8,7 +8,7 @@ use aspen_api::kv::{
 };
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision, invalid, record};
-use aspen_table::{AnyStore, Column, Row, Table, Transactor, Txn};
+use aspen_table::{AnyStore, Column, Row, Table, Transactor, Txn, count_damaged};
 
 use super::requests::{
     Health, InstanceInfo, ServiceDeregister, ServiceDeregistered, ServiceDiscover,
@@ -238,17 +238,26 @@ pub async fn find_instances<S: KeyValueStore>(
     let all = INSTANCES.scan().under(&request.service).consistency(consistency);
     let mut scan = all.continuing(after.as_ref());
     let (mut instances, mut bytes): (Vec<ServiceInstance>, _) = (Vec::new(), 0);
+    let mut damaged = Vec::new();
     while let Some(page) = scan.next_page(store).await? {
+        damaged.extend(page.damaged);
         for row in page.rows.into_iter().filter(|row| request.wants(&row.value.info)) {
             if instances.len() == limit || bytes + row.bytes > MAX_SERVICE_RESULT_BYTES {
                 let next_after = instances.last().map(|last| last.instance_id.clone());
-                return Ok(ServiceDiscovered { instances, next_after });
+                let next =
+                    next_after.clone().map(|id| INSTANCES.key(&(request.service.clone(), id)));
+                let damaged_count = count_damaged(&damaged, next.transpose()?.as_ref());
+                return Ok(ServiceDiscovered { instances, next_after, damaged_count });
             }
             bytes += row.bytes;
             instances.push(instance(row));
         }
     }
-    Ok(ServiceDiscovered { instances, next_after: None })
+    Ok(ServiceDiscovered {
+        instances,
+        next_after: None,
+        damaged_count: count_damaged(&damaged, None),
+    })
 }
 
 pub(super) async fn list(
@@ -258,23 +267,26 @@ pub(super) async fn list(
 ) -> Result<ServiceListed, ApiError> {
     let limit = check_limit(limit)?;
     after.iter().try_for_each(check_name)?;
-    let mut services: Vec<ServiceName> = Vec::new();
+    let (mut services, mut damaged_count) = (Vec::<ServiceName>::new(), 0);
     loop {
         let mut scan = INSTANCES.scan().starting_with(&prefix);
         // The instances of a service are passed over: behind them, the next service begins.
         if let Some(last) = services.last().map(|last| &last.name).or(after.as_ref()) {
             scan = scan.past_all_under(last);
         }
+        let mut page = scan.limit(1).page(&*store).await?;
+        let with_these = count_damaged(&page.damaged, None).saturating_add(damaged_count);
         // A prefix with a colon reaches beyond the name, into the id of an instance.
-        let found = scan.keys(&*store, 1).await?.pop();
+        let found = page.rows.pop().map(|row| row.key);
         let Some((name, _)) =
             found.filter(|(name, _)| name.as_bytes().starts_with(prefix.as_bytes()))
         else {
-            return Ok(ServiceListed { services, is_truncated: false });
+            return Ok(ServiceListed { services, is_truncated: false, damaged_count: with_these });
         };
         if services.len() == limit {
-            return Ok(ServiceListed { services, is_truncated: true });
+            return Ok(ServiceListed { services, is_truncated: true, damaged_count });
         }
+        damaged_count = with_these;
         services.push(ServiceName { name });
     }
 }

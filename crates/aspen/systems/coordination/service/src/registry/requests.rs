@@ -94,6 +94,8 @@ record! {
         pub instances: Vec<ServiceInstance> [MAX_SERVICE_RESULTS],
         /// The id behind which there are more; absent on the last page.
         pub next_after: Option<Key>,
+        /// How many damaged rows are left out.
+        pub damaged_count: u32,
     }
 
     /// A service.
@@ -108,6 +110,8 @@ record! {
         pub services: Vec<ServiceName> [MAX_SERVICE_RESULTS],
         /// Whether there are more.
         pub is_truncated: bool,
+        /// How many damaged rows are left out.
+        pub damaged_count: u32,
     }
 
     /// The answer to [`ServiceGet`].

@@ -94,6 +94,23 @@ async fn instances_are_found_by_version_tags_and_health() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lists_count_each_damaged_row_that_they_leave_out_once() {
+    let node = Node::start();
+    for id in ["a", "c"] {
+        node.ask(register("api", id, "", &[])).await.unwrap();
+    }
+    for key in ["__service:api:b", "__service:web:a"] {
+        node.store.set(name(key), "damaged").await.unwrap();
+    }
+    let first = node.ask(ServiceDiscover { limit: 1, ..discover("api") }).await.unwrap();
+    let rest =
+        node.ask(ServiceDiscover { after: first.next_after, ..discover("api") }).await.unwrap();
+    assert_eq!((first.damaged_count, rest.damaged_count), (0, 1));
+    let all = node.ask(ServiceList { prefix: String::new(), limit: 9, after: None }).await.unwrap();
+    assert_eq!((all.services.len(), all.damaged_count), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_instance_lives_as_long_as_it_sends_heartbeats() {
     let node = Node::start();
     let token = node.ask(register("api", "a", "", &[])).await.unwrap().fencing_token;

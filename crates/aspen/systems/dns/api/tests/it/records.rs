@@ -104,9 +104,10 @@ async fn a_damaged_row_fails_its_own_reads_and_no_list() {
         node.store.set(key.parse().unwrap(), "damaged").await.unwrap();
     }
     let list = DnsScanRecords { prefix: String::new(), limit: 1, after: None };
-    assert_eq!(node.ask(list).await.unwrap().records[0].domain, name("b.test"));
-    let zones = node.ask(DnsListZones { limit: 1, after: None }).await.unwrap().zones;
-    assert_eq!(zones[0].name, name("b.test"));
+    let page = node.ask(list).await.unwrap();
+    assert_eq!((&page.records[0].domain, page.damaged_count), (&name("b.test"), 1));
+    let page = node.ask(DnsListZones { limit: 1, after: None }).await.unwrap();
+    assert_eq!((&page.zones[0].name, page.damaged_count), (&name("b.test"), 1));
     let get = DnsGetRecords { domain: domain.clone(), record_type: None };
     assert_eq!(node.ask(get.clone()).await.unwrap_err().code, ErrorCode::InternalError);
     assert_eq!(node.ask(DnsDeleteRecords { domain, record_type: None }).await.unwrap().count, 1);

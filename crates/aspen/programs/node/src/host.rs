@@ -18,15 +18,16 @@ use crate::{counter, maintenance};
 pub(crate) struct Clients {
     pub(crate) blobs: aspen_blobs::Clients,
     pub(crate) logs: aspen_logs::Clients,
-    /// The faults of the logs of this member, once it stores some.
-    faults: Faults,
+    /// The faults of the logs and of the blobs of this member, once it stores some.
+    log_faults: Faults,
+    blob_faults: Faults,
 }
 
 impl Clients {
     /// The services that let clients in.
     pub(crate) fn part(&self, site: &Site) -> Part {
-        aspen_blobs::part(site, self.blobs.clone())
-            .and(LogService { clients: self.logs.clone(), faults: self.faults.clone() })
+        aspen_blobs::part(site, self.blobs.clone(), self.blob_faults.clone())
+            .and(LogService { clients: self.logs.clone(), faults: self.log_faults.clone() })
             .tables(&[&aspen_logs::NAMES])
     }
 }
@@ -92,7 +93,8 @@ pub(crate) async fn start(
     let mut host = Host::start(mesh, folder, options).await?;
     host.answer(mesh, may_ask)?;
     host.show(mesh, may_watch)?;
-    // It is new, so that nothing else has set it.
-    let _ = clients.faults.set(Box::new(host.logs().health()));
+    // They are new, so nothing else has set them.
+    let _ = clients.log_faults.set(Box::new(host.logs().health()));
+    let _ = clients.blob_faults.set(Box::new(host.blobs().health()));
     Ok(host)
 }

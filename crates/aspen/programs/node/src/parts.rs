@@ -170,6 +170,7 @@ impl Parts {
         metrics.register(machine::collector(settings.http.page(http, own)))?;
         let host = host::start(&site, &node, &folder, &clients).await?;
         metrics.register(host.logs().collector())?;
+        metrics.register(host.blobs().collector())?;
         let own_services = server.services(Origin::Process);
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
         let mut work = JoinSet::new();

@@ -4,21 +4,21 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use net_door::{DoorConfig, DoorLimits, Doors, Hosts, MetricsDoor};
+use net_host::Host;
 use net_node::MeshNode;
 use net_portmap::PortMap;
-use net_redex::Storage;
 use prometheus::Registry;
 use tokio::net::lookup_host;
 
 use crate::failure::Failure;
 use crate::limits::METRICS_IDLE_TIMEOUT;
 
-/// Serves the counters of a node and its logs, and those of its gateway's port if it has one, until the
-/// doors are dropped. Also returns where.
+/// Serves the counters of a node, its logs and its blobs, and those of its gateway's port if it has one, until
+/// the doors are dropped. Also returns where.
 pub(crate) async fn serve(
     place: &str,
     node: &MeshNode,
-    storage: &Storage,
+    host: &Host,
     ports: Option<&PortMap>,
 ) -> Result<(String, Doors), Failure> {
     let fail = |why: String| Failure::other(format!("cannot serve metrics at {place}: {why}"));
@@ -27,7 +27,12 @@ pub(crate) async fn serve(
         _ => fail(error.to_string()),
     };
     let registry = Registry::new();
-    let parts = [Some(node.collector()), Some(storage.collector()), ports.map(PortMap::collector)];
+    let parts = [
+        Some(node.collector()),
+        Some(host.logs().collector()),
+        Some(host.blobs().collector()),
+        ports.map(PortMap::collector),
+    ];
     for collector in parts.into_iter().flatten() {
         registry.register(collector).map_err(|error| fail(error.to_string()))?;
     }

@@ -45,7 +45,7 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     host.show(&node, |_| true)?;
     let host = Arc::new(host);
     let metrics = match &options.metrics {
-        Some(place) => Some(metrics::serve(place, &node, host.logs(), ports.as_ref()).await?),
+        Some(place) => Some(metrics::serve(place, &node, &host, ports.as_ref()).await?),
         None => None,
     };
     for (entity, place) in joined {

@@ -30,6 +30,7 @@ mod folder;
 mod gateway;
 mod groups;
 mod hash;
+mod health;
 pub mod limits;
 mod list;
 mod overflow;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use net_node::{CallContext, MeshNode, RpcFailure, RpcSender, ServeError, Served, Service};
@@ -37,6 +37,7 @@ const STEP: Duration = Duration::from_secs(1);
 #[must_use = "the node stores blobs until this is dropped"]
 pub struct BlobStorage {
     blobs: Blobs,
+    pub(crate) store: Weak<Store>,
     served: Mutex<Vec<Served>>,
     #[cfg(test)]
     pub(crate) peers: Arc<Peers>,
@@ -142,6 +143,7 @@ impl BlobStorage {
         let blobs = Blobs::through(node, own);
         Ok(Self {
             blobs,
+            store: Arc::downgrade(&peers.store),
             served,
             #[cfg(test)]
             peers: peers.clone(),

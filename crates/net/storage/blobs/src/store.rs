@@ -266,8 +266,7 @@ impl Store {
         let pressure = self.pressure()?;
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;
         let has_full_share = self.shares.is_any_full(for_teams);
-        let (blobs, bytes, damaged_blobs) =
-            self.segments.totals(|all| (all.blobs, all.blob_bytes, all.damaged.values().sum()));
+        let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.blob_bytes));
         Ok(Usage {
             blobs,
             bytes,
@@ -278,7 +277,7 @@ impl Store {
             moved_blobs: self.moved.blobs.load(Ordering::Relaxed),
             moved_bytes: self.moved.bytes.load(Ordering::Relaxed),
             has_full_share,
-            damaged_blobs,
+            damaged_blobs: self.damaged_blobs(),
             scrub: self.scrub.status(),
         })
     }

@@ -325,7 +325,7 @@ impl<W: World> Host<W> {
         match self.with(|program| Ok(program.health())).await? {
             Health::Healthy if trouble.is_some() => self.show("waiting", trouble),
             Health::Healthy if self.refusal.is_some() => {
-                self.show("degraded", self.refusal.clone())
+                self.show("degraded", self.refusal.clone());
             }
             Health::Healthy => self.show("running", None),
             Health::Degraded(reason) => self.show("degraded", Some(reason)),

@@ -63,7 +63,7 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         match std::mem::take(&mut self.payer) {
             Payer::Open => self.fail(&error),
             Payer::First(team) => {
-                self.fail_if(&error, |asked| asked.team == team && !M::consumes(&asked.operation))
+                self.fail_if(&error, |asked| asked.team == team && !M::consumes(&asked.operation));
             }
             Payer::OfData(team) => {
                 let until_ms = self.executor.member.log_time().plus_ms(REFUSE_MS);

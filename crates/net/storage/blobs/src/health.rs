@@ -1,0 +1,59 @@
+//! The metrics and the faults of a node's blobs. Neither waits for the disk.
+
+use net_metrics::Families;
+use prometheus::core::Collector;
+
+use crate::BlobStorage;
+use crate::store::Store;
+
+impl BlobStorage {
+    /// Counts for Prometheus.
+    pub fn collector(&self) -> Box<dyn Collector> {
+        let store = self.store.clone();
+        net_metrics::collector("blobs", move |out| {
+            if let Some(store) = store.upgrade() {
+                store.measure(out);
+            }
+        })
+    }
+
+    /// A function that tells the faults of the node's blobs, each with what to do. It outlives the storage.
+    pub fn health(&self) -> impl Fn() -> Vec<String> + Send + Sync + use<> {
+        let store = self.store.clone();
+        move || store.upgrade().map(|store| store.faults()).unwrap_or_default()
+    }
+}
+
+impl Store {
+    pub(crate) fn damaged_blobs(&self) -> u64 {
+        self.segments.totals(|all| all.damaged.values().sum())
+    }
+
+    fn measure(&self, out: &mut Families) {
+        let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.piece_bytes));
+        let (scrub, damaged) = (self.scrub.status(), self.damaged_blobs());
+        out.gauge("net_blobs", "Blobs that this node keeps.", blobs as f64);
+        out.gauge("net_blob_bytes", "Bytes of the pieces on this node.", bytes as f64);
+        out.gauge("net_blobs_damaged", "Blobs whose copy on this node is damaged.", damaged as f64);
+        out.gauge("net_blob_scrub_running", "1 while a scrub runs.", f64::from(scrub.is_running));
+        let help = "Blobs that the running or the last scrub has repaired.";
+        out.gauge("net_blob_scrub_repaired", help, scrub.repaired as f64);
+        let ended = scrub.ended_ms.unwrap_or(0) as f64 / 1e3;
+        let help = "When the last whole scrub ended, or 0.";
+        out.gauge("net_blob_scrub_timestamp_seconds", help, ended);
+    }
+
+    fn faults(&self) -> Vec<String> {
+        if self.segments.is_damaged() {
+            return vec![
+                "the index of blobs is damaged; this node serves none until it has built it again"
+                    .to_owned(),
+            ];
+        }
+        let count = self.damaged_blobs();
+        let text = format!(
+            "{count} blobs are damaged on this node. \"blob scrub --wait\" repairs them, or lists those that are lost"
+        );
+        (count > 0).then_some(text).into_iter().collect()
+    }
+}

@@ -108,9 +108,11 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .expect("install SeaweedFS first: `micromamba install -c conda-forge seaweedfs`");
-        while std::net::TcpStream::connect("127.0.0.1:8333").is_err() {
-            std::thread::sleep(Duration::from_millis(20));
+        // Its S3 port opens long before it has a leader and volumes.
+        while ureq::get("http://127.0.0.1:9333/dir/assign").call().is_err() {
+            std::thread::sleep(Duration::from_millis(200));
         }
+        std::thread::sleep(Duration::from_secs(5));
         let (bucket, credentials) = (bucket("http://127.0.0.1:8333"), Credentials::new("a", "b"));
         Self { child, bucket, credentials, folder }
     }

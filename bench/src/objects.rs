@@ -108,8 +108,9 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .expect("install SeaweedFS first: `micromamba install -c conda-forge seaweedfs`");
-        // Its S3 port opens long before it has a leader and volumes.
-        while ureq::get("http://127.0.0.1:9333/dir/assign").call().is_err() {
+        // Uploads fail while it creates the volumes of a bucket, so it creates them first.
+        let grow = format!("http://127.0.0.1:9333/vol/grow?collection={BUCKET}&count=7");
+        while ureq::get(&grow).call().is_err() {
             std::thread::sleep(Duration::from_millis(200));
         }
         std::thread::sleep(Duration::from_secs(5));
@@ -202,8 +203,8 @@ fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
     };
     let ours = Server::ours();
     [&ours, &base].into_iter().for_each(Server::make_bucket);
-    // Reads need the objects, and SeaweedFS creates its volumes with the first upload.
-    if !is_put || bytes <= SMALL {
+    // Reads need the objects.
+    if !is_put {
         for server in [&ours, &base] {
             server.load(bytes, true, Duration::from_millis(1));
         }

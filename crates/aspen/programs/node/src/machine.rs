@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aspen_api::service::Member;
 use aspen_cluster::{ClusterNode, MachineNames};
-use net_detect::{Detector, Helper, Roots, Settings, Watch};
+use net_detect::{Detector, Helper, LocationNames, Roots, Settings, Watch};
 use net_metrics::collector as collect;
 use net_node::caps::CapabilitySet;
 use net_node::{MeshNode, NodeId};
@@ -81,6 +81,12 @@ fn memory_bytes() -> Option<u64> {
 pub(crate) fn check(settings: &Settings) -> Result<(), String> {
     let tags = settings.tags.iter().fold(CapabilitySet::builder(), |tags, tag| tags.tag(tag));
     tags.build().map(drop).map_err(|error| error.to_string())
+}
+
+/// Has the node tell its zone and its machine from its first offer on.
+pub(crate) fn locate(location: &LocationNames, mesh: &MeshNode) -> Result<(), String> {
+    let tags = location.capabilities().map_err(|error| error.to_string())?;
+    mesh.declare(LocationNames::PART, tags).map_err(|error| error.to_string())
 }
 
 /// Has the node tell what there is, and what changes. The disk of `folder` counts as its own.

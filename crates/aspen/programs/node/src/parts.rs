@@ -117,6 +117,8 @@ impl Parts {
         let port_file = settings.data_dir.join("gateway-port");
         let ports = settings.maps_port.then(|| PortMap::keep(&mesh, port_file));
         let machine = machine::watch(&settings.machine, &folder, &mesh);
+        let located = machine::locate(&settings.location, &mesh);
+        located.map_err(|error| crate::settings::value("--zone", error))?;
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let disk = NodeDisk { disk, has_run: known.is_some(), backup };

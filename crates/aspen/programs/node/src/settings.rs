@@ -20,6 +20,7 @@ use aspen_door::{Tls, TlsError};
 use aspen_part::InvalidSetting;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, ValueEnum};
+use net_detect::LocationNames;
 use net_types::EntityId;
 use thiserror::Error;
 
@@ -74,6 +75,13 @@ pub(crate) struct NodeArguments {
     /// Ask the router (PCP, NAT-PMP, UPnP) to forward a port, so that nodes on other networks can connect
     #[arg(long, env = "ASPEN_MAP_PORT", num_args = 0..=1, default_missing_value = "true")]
     map_port: Option<bool>,
+    /// Zone of the node, such as a data centre. Copies of logs and blobs go to different zones
+    #[arg(long, env = "ASPEN_ZONE", value_name = "NAME", value_parser = LocationNames::parse)]
+    zone: Option<String>,
+    /// Machine of the node. Give containers or virtual machines on one host the same name [default: the host
+    /// name]
+    #[arg(long, env = "ASPEN_MACHINE", value_name = "NAME", value_parser = LocationNames::parse)]
+    machine: Option<String>,
     /// Tags to announce, separated by commas, such as region:eu. They can replace detected values:
     /// hardware.memory_gb=16
     #[arg(long, env = "ASPEN_ANNOUNCE", value_name = "TAG", value_delimiter = ',')]
@@ -199,6 +207,7 @@ pub(crate) struct Settings {
     pub(crate) maps_port: bool,
     /// What the node says of its machine beside what it finds.
     pub(crate) machine: net_detect::Settings,
+    pub(crate) location: LocationNames,
     pub(crate) http: HttpSettings,
     pub(crate) systems: SystemSettings,
     pub(crate) ticket: Option<ClusterTicket>,
@@ -257,6 +266,8 @@ impl Settings {
             withheld: all.withhold.clone().unwrap_or_default(),
         };
         machine::check(&machine).map_err(|error| value("--announce", error))?;
+        let location = LocationNames { zone: all.zone.clone(), machine: all.machine.clone() };
+        location.check(&machine.tags).map_err(|error| value("--announce", error))?;
         let tokens = tokens(&all)?;
         let http = http(&all)?;
         let history = history(&all)?;
@@ -272,6 +283,7 @@ impl Settings {
             bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
             maps_port: all.map_port.unwrap_or_default(),
             machine,
+            location,
             http,
             systems: all.systems,
             ticket,

@@ -412,6 +412,13 @@ pub(crate) struct Start {
     /// Subnet of the node, such as 3.1
     #[arg(long)]
     pub(crate) subnet: Option<SubnetPath>,
+    /// Zone of the node, such as a data centre. Copies of logs and blobs go to different zones
+    #[arg(long, env = "NET_ZONE", value_name = "NAME", value_parser = net_detect::LocationNames::parse)]
+    pub(crate) zone: Option<String>,
+    /// Machine of the node. Give containers or virtual machines on one host the same name [default: the host
+    /// name]
+    #[arg(long, env = "NET_MACHINE", value_name = "NAME", value_parser = net_detect::LocationNames::parse)]
+    pub(crate) machine: Option<String>,
     /// Do not announce this capability, such as hardware.gpu, or hardware for all; see `cap detect`; can be
     /// repeated
     #[arg(long, value_name = "KEY")]

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use net_detect::{Detector, Helper, Roots, Settings, Watch};
+use net_detect::{Detector, Helper, LocationNames, Roots, Settings, Watch};
 use net_node::MeshNode;
 use net_node::caps::Tag;
 use serde_json::json;
@@ -22,13 +22,33 @@ pub(crate) struct Machine {
     tags_file: PathBuf,
     withheld: Vec<String>,
     data: PathBuf,
+    location: LocationNames,
 }
 
 impl Machine {
     pub(crate) fn new(paths: &Paths, withheld: &[String]) -> Self {
         let withheld = paths.withheld.iter().chain(withheld).cloned().collect();
         let tags_file = paths.tags_file(&paths.identity);
-        Self { tags_file, withheld, data: paths.folder().to_owned() }
+        Self {
+            tags_file,
+            withheld,
+            data: paths.folder().to_owned(),
+            location: LocationNames::default(),
+        }
+    }
+
+    /// Has a node tell its zone and its machine from its first offer on.
+    pub(crate) fn locate(self, node: &MeshNode, location: LocationNames) -> Result<Self, Failure> {
+        let machine = Self { location, ..self };
+        machine.settings()?;
+        let tags = machine.location.capabilities().map_err(|it| Failure::usage(it.to_string()))?;
+        node.declare(LocationNames::PART, tags).map_err(|it| Failure::other(it.to_string()))?;
+        Ok(machine)
+    }
+
+    fn check_location(&self, settings: &Settings) -> Result<(), Failure> {
+        let checked = self.location.check(&settings.tags);
+        checked.map_err(|error| Failure::usage(format!("{}: {error}", self.tags_file.display())))
     }
 
     fn detector(&self) -> Result<Detector, Failure> {
@@ -39,7 +59,8 @@ impl Machine {
 
     fn settings(&self) -> Result<Settings, Failure> {
         let tags = read_lines(&self.tags_file)?.into_iter().collect();
-        Ok(Settings { tags, withheld: self.withheld.clone() })
+        let settings = Settings { tags, withheld: self.withheld.clone() };
+        self.check_location(&settings).map(|()| settings)
     }
 
     /// Has the node tell what there is, and what changes.

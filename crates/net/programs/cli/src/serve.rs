@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use net_commands::stop_signals;
+use net_detect::LocationNames;
 use net_host::questions::{self, Query};
 use net_host::{Host, HostOptions};
 use net_node::{BindError, EntityId, MeshConfig, MeshNode, RelayPolicy};
@@ -38,6 +39,8 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     let mut signals = stop_signals()?;
     let (_identity, mut run_file) = paths.claim_node()?;
     let node = bind(paths, options)?;
+    let location = LocationNames { zone: options.zone.clone(), machine: options.machine.clone() };
+    let machine = Machine::new(paths, &options.withhold).locate(&node, location)?;
     let maps_port = options.map_port || paths.maps_port;
     let ports = maps_port.then(|| PortMap::keep(&node, paths.port_file()));
     let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
@@ -55,7 +58,7 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
         tokio::spawn(async move { node.keep_session(entity.node_id()).await });
     }
     dial_former(paths, &node, &options.join)?;
-    let machine = Arc::new(Machine::new(paths, &options.withhold).watch(&node)?);
+    let machine = Arc::new(machine.watch(&node)?);
     let (started, joins) = (Instant::now(), options.join.clone());
     let subject = Subject { node: node.clone(), started, joins, machine, host: host.clone() };
     let asked = subject.clone();

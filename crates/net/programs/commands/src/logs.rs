@@ -3,6 +3,7 @@
 //! All of it is asked of the running node, which finds the replicas.
 
 mod args;
+mod nodes;
 mod recover;
 
 use std::io::{IsTerminal, stdin};
@@ -58,7 +59,9 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
             }
             LogCommand::Tail(options) => tail(&logs, options, printer).await,
             LogCommand::Ls { prefix } => ls(&logs, prefix, printer).await,
-            LogCommand::Status { log } => status(&logs, log, printer).await,
+            LogCommand::Status { log: Some(log) } => status(&logs, log, printer).await,
+            LogCommand::Status { log: None } => nodes::status(&logs, printer).await,
+            LogCommand::Scrub { wait } => nodes::scrub(&logs, *wait, printer).await,
             LogCommand::Trim { log, before } => {
                 let first = logs.open(log).await?.trim(*before).await?;
                 printer.record(&json!({ "log": log, "first": first }))

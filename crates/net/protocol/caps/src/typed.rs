@@ -322,3 +322,19 @@ part! {
         schema_hash: String = 63 "schema_hash",
     }
 }
+
+impl Gpu {
+    /// Memory for a model on one of them, GB: its own, and up to `max_shared_gb` of the system's. `None` if
+    /// neither is known.
+    pub fn usable_gb(&self, max_shared_gb: u64) -> Option<u64> {
+        let known = |amount| match amount {
+            Some(Amount::Known(gb)) => Some(gb),
+            Some(Amount::Unknown) | None => None,
+        };
+        let shared = known(self.shared_gb).map(|gb| gb.min(max_shared_gb));
+        match (known(self.vram_gb), shared) {
+            (None, None) => None,
+            (own, shared) => Some(own.unwrap_or(0) + shared.unwrap_or(0)),
+        }
+    }
+}

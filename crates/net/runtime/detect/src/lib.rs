@@ -16,6 +16,7 @@ mod cuda;
 mod drm;
 mod helper;
 pub mod limits;
+mod location;
 mod machine;
 mod nvidia;
 mod watch;
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 use net_caps::{BadSet, CapabilitySet, Gpu, Hardware, Software, Tag};
 
 pub use helper::{HELPER_VERB, Helper, run_helper};
+pub use location::LocationNames;
 pub use watch::Watch;
 
 /// Where everything is looked for.

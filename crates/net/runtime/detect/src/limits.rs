@@ -18,3 +18,5 @@ pub const MACHINE_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 pub const MIN_SCAN_PAUSE: Duration = Duration::from_secs(2);
 /// Time between two looks whether the machine was suspended, which read one file.
 pub const WAKE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Bytes of the name of a zone or a machine. Each offer of the node carries it.
+pub const MAX_LOCATION_BYTES: usize = 63;

@@ -9,7 +9,7 @@
 //! The log does not know what an entry means, who its leader is, or how members talk.
 //!
 //! Modules form a chain; each names only those before it: `entry`, `record`, `error`, `cache`, `index`,
-//! `segment`, `search`, `recover`, `repair`, `executor`, `state`, `shared`, `read`, `writer`, `log`.
+//! `segment`, `search`, `recover`, `repair`, `executor`, `state`, `shared`, `read`, `scrub`, `writer`, `log`.
 
 mod cache;
 mod entry;
@@ -21,6 +21,7 @@ mod read;
 mod record;
 mod recover;
 mod repair;
+mod scrub;
 mod search;
 mod segment;
 mod shared;
@@ -35,5 +36,6 @@ pub use error::LogError;
 pub use executor::{WriterDrive, WriterPool};
 pub use log::{Log, Until};
 pub use repair::{Hole, fill, read_damaged, repair};
+pub use scrub::{Scrubbed, Soundness};
 pub use state::{LogCounters, LogOptions};
 pub use writer::Completion;

@@ -12,6 +12,7 @@ use crate::entry::{EntryId, Known, LogEntry, StoredVote};
 use crate::error::LogError;
 use crate::executor::WriterDrive;
 use crate::record::anchor;
+use crate::scrub::Scrubbed;
 use crate::shared::Shared;
 use crate::state::{LogCounters, LogOptions, State};
 use crate::writer::{Completion, WriterHandle, start, start_writing};
@@ -228,6 +229,12 @@ impl<D: Completion> Log<D> {
         self.shared.verify(from, count).inspect_err(|error| self.shared.note_damage(error))
     }
 
+    /// Reads the first segment from the number `from` on, with its header, votes and dropped entries; `None`
+    /// after the last one. It takes the memory of a segment. Damage shows in [`Log::damage`].
+    pub fn scrub(&self, from: u64) -> io::Result<Option<Scrubbed>> {
+        self.shared.scrub(from)
+    }
+
     /// The first entry that a read found damaged since the log was opened, and the error. [`repair`] fixes a
     /// log that is closed.
     ///
@@ -341,6 +348,11 @@ impl<D: Completion> Log<D> {
     /// Bytes of the log's files, without a look at the disk.
     pub fn file_bytes(&self) -> u64 {
         self.shared.lock().file_bytes()
+    }
+
+    /// Bytes of the records from the oldest entry on: what a new replica would get.
+    pub fn kept_bytes(&self) -> u64 {
+        self.shared.lock().kept_bytes()
     }
 
     /// The part of [`Log::file_bytes`] that takes room on the disk.

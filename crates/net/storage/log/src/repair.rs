@@ -320,7 +320,7 @@ fn fix_header(disk: &dyn Disk, log_id: &[u8; 16], sequence: u64) -> Result<bool,
 }
 
 /// The byte, and the bit of it, that has flipped in the record at the start of `bytes`, if it is a single one.
-fn flipped_in_record(bytes: &[u8], seed: Seed) -> Option<(usize, u8)> {
+pub(crate) fn flipped_in_record(bytes: &[u8], seed: Seed) -> Option<(usize, u8)> {
     let mut head: [u8; RECORD_HEADER_BYTES] = *bytes.first_chunk()?;
     let stored = u32::from_le_bytes(*head.first_chunk()?);
     let length = u32::from_le_bytes(*head[4..].first_chunk()?);

@@ -117,7 +117,7 @@ pub(crate) struct Batch<D> {
 
 /// The state of a log.
 pub(crate) struct State<D> {
-    log_id: [u8; 16],
+    pub log_id: [u8; 16],
     /// Number of this opening, counted from 1.
     pub opening: u64,
     /// See [`Recovered::membership_next`].
@@ -370,6 +370,25 @@ impl<D> State<D> {
         let old = pairs.take_while(|(segment, _)| segment.sequence < self.first_opened);
         let unused = old.map(|(segment, next)| segment.capacity.saturating_sub(next.previous_end));
         self.file_bytes() - unused.sum::<u64>()
+    }
+
+    /// Bytes of the records from the oldest entry on.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        let Some(first) = self.index.position(self.index.range().start) else { return 0 };
+        let later = self.segments.range(u64::from(first.sequence) + 1..);
+        let ends: u64 = later.map(|(_, segment)| segment.previous_end).sum();
+        (ends + self.end).saturating_sub(first.offset())
+    }
+
+    /// The first segment from a number on that has durable bytes, and where these end.
+    pub(crate) fn durable_segment(&self, from: u64) -> Option<(Arc<Segment>, u64)> {
+        let mut segments = self.segments.range(from..).map(|(_, segment)| segment);
+        let segment = segments.next().filter(|it| it.sequence <= self.durable.sequence)?;
+        let end = match segment.sequence == self.durable.sequence {
+            true => self.durable.offset,
+            false => segments.next()?.previous_end,
+        };
+        (end > 0).then(|| (segment.clone(), end))
     }
 
     /// The bytes of records with these payloads, unless they fit into the newest segment.

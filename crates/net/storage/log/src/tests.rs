@@ -183,6 +183,11 @@ proptest! {
         while let Some(next) = log.verify(from, 3).unwrap() {
             from = next;
         }
+        from = 0;
+        while let Some(read) = log.scrub(from).unwrap() {
+            prop_assert_eq!(log.damage(), None);
+            from = read.next;
+        }
     }
 
     /// Whatever the moment of a crash, the log opens and holds a state between the last one that

@@ -25,13 +25,17 @@
 
 mod access;
 mod admin;
+mod balance;
 mod batch;
 mod compare;
 mod error;
 mod gate;
 mod gateway;
+mod heat;
+mod improve;
 pub mod limits;
 mod listing;
+mod loads;
 mod log;
 mod logs;
 mod manifest;
@@ -54,6 +58,7 @@ mod services;
 mod store;
 mod tail;
 mod tend;
+mod usage;
 
 pub use access::{Admission, Intent, Members, Use};
 pub use admin::{ADMIN_LOG, Audit, Authority, EntryCheck, NOTES_LOG, ReadAuthority};
@@ -65,11 +70,11 @@ pub use manifest::{Manifest, Settings};
 pub use name_store::{NameChanges, NameStore};
 pub use names::{Change as NameChange, Listed, NAMES as NAMES_LOG};
 pub use new_mesh::{claim_new_mesh, is_new_mesh, mark_new_mesh};
-pub use plan::{Plan, Presence, plan};
 pub use protocol::{LogSummary, Position, ReplicaReport, Report};
 pub use server::{Storage, StorageOptions};
-pub use store::{LedLog, has_older_logs};
+pub use store::{LedLog, ScrubStatus, has_older_logs};
 pub use tail::{Event, Tail};
+pub use usage::{ByNode, DamagedLog, Usage};
 
 /// Everything that other nodes send and this crate decodes itself, for fuzzing: no input may panic.
 pub fn decode_anything(bytes: &bytes::Bytes) {

@@ -1,7 +1,7 @@
 //! The logs of the mesh, for programs.
 //!
-//! A log begins on the nodes with the highest ranks for its name ([`sort_by_rank`]). The list of names says
-//! which log has a name; see the module `registry`.
+//! A log begins on the nodes that [`net_placement`] chooses. The list of names says which log has a name, and
+//! where it is; see the module `registry`.
 //!
 //! Invariants: a log is created once a majority of its replicas has its manifest on disk, and it is in the
 //! list. It leaves the list once its replicas take no events any more.
@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::loads::Placing;
 use crate::names::{Change, NAMES};
 use crate::protocol::{
     Command, HOLD, Inspect, JOIN, LOGS, LogsResult, ReplicaReport, Report, STORAGE,
@@ -72,6 +73,7 @@ pub struct Logs {
     /// Appends that may be under way.
     pub(crate) turns: Arc<Semaphore>,
     pub(crate) known: Arc<Mutex<BTreeMap<String, Known>>>,
+    pub(crate) placing: Arc<Mutex<Placing>>,
 }
 
 /// The form of a name in which logs are stored.
@@ -106,6 +108,7 @@ impl Logs {
             started: Instant::now(),
             turns: Arc::new(Semaphore::new(MAX_APPENDING)),
             known: Arc::default(),
+            placing: Arc::default(),
         }
     }
 
@@ -124,7 +127,8 @@ impl Logs {
         let (store, registry) = (Some(Arc::downgrade(store)), Some(Arc::new(registry)));
         let (members, reconciler) = (options.members.clone(), options.reconciler.clone());
         let (authority, audit) = (options.authority.clone(), options.audit.clone());
-        Self { store, registry, members, reconciler, authority, audit, ..Self::new(node) }
+        let placing = Arc::new(Mutex::new(Placing::new(options.balance_interval)));
+        Self { store, registry, members, reconciler, authority, audit, placing, ..Self::new(node) }
     }
 
     /// The name of the log with an id, if it is in the list.
@@ -264,7 +268,7 @@ impl Logs {
         self.node.client(LOGS).at(peer)
     }
 
-    /// Nodes that store logs, the best for a log first.
+    /// Nodes that store logs, in the order of their ranks for a name. The order only says whom to ask first.
     pub(crate) fn storage_nodes(&self, name: &str) -> Vec<NodeId> {
         let mut nodes = self.providers(HOLD);
         if self.store.is_some() && !nodes.contains(&self.node.node_id()) {

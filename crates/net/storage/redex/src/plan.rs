@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use net_node::{NodeId, sort_by_rank};
+use net_node::NodeId;
+use net_placement::Topology;
 
 /// The known state of a storage node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub(crate) enum Presence {
     /// It is there, and meant to stay.
     Steady,
     /// It is there, and may end soon.
@@ -26,7 +27,7 @@ pub enum Presence {
 
 /// What to do about the replicas of something.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Plan {
+pub(crate) enum Plan {
     /// All is well, or nothing better can be had.
     Keep,
     /// These nodes are to have the replicas.
@@ -36,12 +37,13 @@ pub enum Plan {
 }
 
 /// Decides for something that is ranked by `key`, has replicas on `members` and is to have `wanted`. `patience`
-/// is the time after which a node counts as lost.
-pub fn plan(
+/// is the time after which a node counts as lost. Nodes that are `joining` already come first, so that a change
+/// of the loads does not begin a copy again.
+pub(crate) fn plan(
     key: &[u8],
-    members: &[NodeId],
+    (members, joining): (&[NodeId], &[NodeId]),
     wanted: usize,
-    nodes: &BTreeMap<NodeId, Presence>,
+    (nodes, topology): (&BTreeMap<NodeId, Presence>, &Topology),
     patience: Duration,
 ) -> Plan {
     let silence = |id: &NodeId| match nodes.get(id) {
@@ -62,13 +64,15 @@ pub fn plan(
     if !lost.is_empty() && gone * 3 >= belonging.count() {
         return Plan::Wait;
     }
-    let steady = nodes.iter().filter(|(_, presence)| **presence == Presence::Steady);
-    let mut fresh: Vec<NodeId> =
-        steady.map(|(id, _)| *id).filter(|id| !members.contains(id)).collect();
-    sort_by_rank(&mut fresh, key);
+    let is_fresh = |id| nodes.get(&id) == Some(&Presence::Steady) && !members.contains(&id);
     // Nodes that may end soon keep it only if there are no others.
     let (passing, mut best): (Vec<NodeId>, Vec<NodeId>) = kept.into_iter().partition(is_passing);
-    best.extend(fresh);
+    best.extend(joining.iter().filter(|id| is_fresh(**id)));
+    while best.len() < wanted.max(members.len())
+        && let Some(next) = topology.next(key, &best, is_fresh)
+    {
+        best.push(next);
+    }
     best.extend(passing);
     let mut size = wanted.max(members.len()).min(best.len());
     if size > members.len() && size < wanted && size.is_multiple_of(2) {
@@ -87,14 +91,32 @@ pub fn plan(
 
 #[cfg(test)]
 mod tests {
+    use net_placement::{Candidate, Location};
+
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(600);
 
     fn decide(members: &[u64], wanted: usize, nodes: &[(u64, Presence)]) -> Plan {
-        let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
+        decide_with(members, &[], wanted, nodes)
+    }
+
+    /// Nodes 1 to 9 are in one zone, 10 to 19 in the next, and so on.
+    fn decide_with(
+        members: &[u64],
+        joining: &[u64],
+        wanted: usize,
+        nodes: &[(u64, Presence)],
+    ) -> Plan {
+        let [members, joining] =
+            [members, joining].map(|ids| ids.iter().copied().map(NodeId).collect::<Vec<_>>());
+        let candidate = |(id, _): &(u64, Presence)| {
+            let location = Location { zone: Some((id / 10).to_string()), machine: None };
+            (NodeId(*id), Candidate { location, ..Candidate::default() })
+        };
+        let topology = Topology { nodes: nodes.iter().map(candidate).collect() };
         let nodes = nodes.iter().map(|(id, presence)| (NodeId(*id), *presence)).collect();
-        match plan(b"x", &members, wanted, &nodes, PATIENCE) {
+        match plan(b"x", (&members, &joining), wanted, (&nodes, &topology), PATIENCE) {
             Plan::Move(mut to) => {
                 to.sort();
                 Plan::Move(to)
@@ -131,6 +153,15 @@ mod tests {
         let many = [(1, Steady), (2, Steady), (3, long_ago), (4, Steady), (5, lately)];
         assert_eq!(decide(&[1, 2, 3], 3, &many), Plan::Wait, "two of five are gone");
         assert_eq!(decide(&[1, 2, 3], 3, &with(Steady)), Plan::Keep);
+    }
+
+    #[test]
+    fn new_replicas_go_to_other_zones_unless_a_copy_has_begun() {
+        let mut nodes = [1, 2, 3, 4, 10, 20, 21].map(|id| (id, Presence::Steady));
+        assert_eq!(decide(&[1], 3, &nodes[..6]), moved(&[1, 10, 20]));
+        nodes[5].1 = Presence::Gone(PATIENCE);
+        assert_eq!(decide(&[1, 10, 20], 3, &nodes), moved(&[1, 10, 21]));
+        assert_eq!(decide_with(&[1, 10, 20], &[2], 3, &nodes), moved(&[1, 2, 10]));
     }
 
     #[test]

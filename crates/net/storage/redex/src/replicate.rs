@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use net_node::{MeshNode, NodeId};
 use net_reconcile::{ActionGuard, Conditions, Reconciler, Service};
+use net_replica::Stage;
+use net_types::lock;
 use tokio::time::Instant;
 
 use crate::plan::{Plan, Presence, plan};
@@ -20,9 +22,9 @@ use crate::{Logs, Manifest, Storage, StorageOptions};
 /// Time after which a machine that is gone is named. One that starts again is back by then.
 const NAMED_AFTER: Duration = Duration::from_secs(60);
 /// Time that a node has to get a log. Others of the logs that are led here wait for it.
-const JOIN_TIME: Duration = Duration::from_secs(600);
+pub(crate) const JOIN_TIME: Duration = Duration::from_secs(600);
 /// Time for which a node that did not get a log in time gets no others.
-const PUNISHMENT: Duration = Duration::from_secs(3_600);
+pub(crate) const PUNISHMENT: Duration = Duration::from_secs(3_600);
 /// Time between two notes that a frozen mesh keeps a log as it is.
 const FROZEN_LOOK: Duration = Duration::from_secs(60);
 
@@ -59,7 +61,7 @@ fn leads(held: &Arc<Held>) -> Option<&ReplicaHandle> {
 }
 
 /// A node for people: its machine's name beside its id.
-fn named(node: &MeshNode, id: NodeId) -> String {
+pub(crate) fn named(node: &MeshNode, id: NodeId) -> String {
     match node.machine_of(id) {
         Some(machine) => format!("node {id} ({machine})"),
         None => format!("node {id}"),
@@ -238,17 +240,30 @@ impl Replication {
             });
         }
         let led: Vec<&ReplicaHandle> = held.iter().filter_map(leads).collect();
+        let topology = self.logs.topology(&nodes);
         let decide = |handle: &ReplicaHandle| {
             let manifest = handle.manifest();
-            let members: Vec<NodeId> = manifest.members.iter().copied().map(NodeId).collect();
-            let plan =
-                plan(manifest.name.as_bytes(), &members, manifest.wanted(), &nodes, patience);
-            (members, plan)
+            let all: Vec<NodeId> = manifest.members().collect();
+            let (members, joining) = all.split_at(manifest.members.len());
+            let (key, wanted) = (manifest.name.as_bytes(), manifest.wanted());
+            (members.to_vec(), plan(key, (members, joining), wanted, (&nodes, &topology), patience))
         };
+        let due = led.iter().find_map(|handle| match decide(handle) {
+            (_, Plan::Move(to)) => Some((*handle, to)),
+            (_, Plan::Keep | Plan::Wait) => None,
+        });
+        if self.lets_balancer_move(&led, &nodes, due.is_none() && conditions.freeze.is_none()) {
+            return;
+        }
         let is_changing = |handle: &&&ReplicaHandle| handle.manifest().is_changing();
         let changing = led.iter().find(is_changing);
         let is_stuck = self.is_stuck(&led, changing.map(|handle| handle.manifest()).as_deref());
         if let Some(handle) = changing {
+            // Old and new replicas decide together already. Going back would be a second move.
+            let replicas = handle.manifest().replicas();
+            if replicas.stage == Stage::Joint {
+                return handle.change(replicas.next);
+            }
             // A node that was to join may be gone itself, or the one that it replaces is back.
             let (members, plan) = decide(handle);
             return handle.change(match plan {
@@ -256,12 +271,30 @@ impl Replication {
                 Plan::Move(_) | Plan::Keep | Plan::Wait => members,
             });
         }
-        for handle in led {
-            if let (_, Plan::Move(to)) = decide(handle) {
-                let reason = self.reason(&handle.manifest(), &nodes);
-                return self.begin(handle, to, &reason);
-            }
+        if let Some((handle, to)) = due {
+            let reason = self.reason(&handle.manifest(), &nodes);
+            self.begin(handle, to, &reason);
         }
+    }
+
+    /// Tells the balancer whether it may begin a move, and calls its move off if something else comes first.
+    /// Returns whether such a move continues.
+    fn lets_balancer_move(
+        &self,
+        led: &[&ReplicaHandle],
+        nodes: &BTreeMap<NodeId, Presence>,
+        is_calm: bool,
+    ) -> bool {
+        let changing = led.iter().map(|handle| handle.manifest()).filter(|it| it.is_changing());
+        let changing: Vec<Arc<Manifest>> = changing.collect();
+        let mut placing = lock(&self.logs.placing);
+        let is_optional = |id: &str| placing.moving.as_ref().is_some_and(|it| it.log_id == id);
+        let is_calm =
+            is_calm && self.moving.is_none() && changing.iter().all(|log| is_optional(&log.id));
+        let is_steady = |node: &NodeId| nodes.get(node) == Some(&Presence::Steady);
+        placing.moving.take_if(|moving| !is_calm || !moving.members.iter().all(is_steady));
+        placing.calm = is_calm.then(|| nodes.clone());
+        placing.moving.is_some()
     }
 
     /// Has other nodes take a log, unless the mesh is frozen.

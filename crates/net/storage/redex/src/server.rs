@@ -12,11 +12,12 @@ use prometheus::core::Collector;
 use tokio::task::AbortHandle;
 
 use crate::access::Guard;
+use crate::balance::Balancer;
 use crate::logs::Logs;
 use crate::meet::{ListExchange, describe_others};
 use crate::names::NAMES;
 use crate::registry::Registry;
-use crate::store::Store;
+use crate::store::{Scrub, Store};
 use crate::tend::Maintainer;
 use crate::{
     Admission, Audit, EntryCheck, LedLog, LogsError, Manifest, Members, NameStore, ReadAuthority,
@@ -25,6 +26,8 @@ use crate::{
 
 /// Time after which a machine that is gone counts as lost.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
+/// See [`StorageOptions::balance_interval`].
+const BALANCE_INTERVAL: Duration = Duration::from_secs(30);
 /// Logs that a fault names.
 const MAX_NAMED: usize = 8;
 
@@ -38,6 +41,9 @@ pub struct StorageOptions {
     pub is_steady: bool,
     /// Time after which the replicas of a node that is gone are given to others.
     pub replace_after: Duration,
+    /// Time between two looks for better nodes for healthy logs. A node takes part in such moves once it has
+    /// run for so long.
+    pub balance_interval: Duration,
     /// What each node may do here. By default, all nodes of the mesh may do everything.
     pub admission: Option<Admission>,
     /// The team of each node that creates logs. By default there are no teams.
@@ -67,6 +73,7 @@ impl Default for StorageOptions {
             is_first: false,
             is_steady: true,
             replace_after: REPLACE_AFTER,
+            balance_interval: BALANCE_INTERVAL,
             admission: None,
             teams: None,
             room: Room::default(),
@@ -88,7 +95,7 @@ pub struct Storage {
     logs: Logs,
     served: Mutex<Vec<Served>>,
     tasks: Vec<AbortHandle>,
-    care: Mutex<Option<Running>>,
+    care: Mutex<Vec<Running>>,
 }
 
 impl Drop for Storage {
@@ -145,8 +152,11 @@ impl Storage {
                 tasks.push(tokio::spawn(meeting.run()).abort_handle());
             }
         }
-        let care =
-            Mutex::new(Some(options.reconciler.run(Maintainer::new(logs.clone(), &options))));
+        let care = Mutex::new(vec![
+            options.reconciler.run(Maintainer::new(logs.clone(), &options)),
+            options.reconciler.run(Balancer::new(logs.clone())),
+            options.reconciler.run(Scrub::new(&store)),
+        ]);
         Ok(Self { store, logs, served: Mutex::new(served), tasks, care })
     }
 
@@ -189,7 +199,7 @@ impl Storage {
     /// Hands over what this node leads and closes its logs.
     pub async fn stop(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
-        lock(&self.care).take();
+        lock(&self.care).clear();
         lock(&self.served).clear();
         self.store.stop().await;
     }

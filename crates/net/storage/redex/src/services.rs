@@ -19,7 +19,7 @@ use crate::protocol::{
 };
 use crate::registry::Home;
 use crate::store::{Store, apart};
-use crate::{LogSummary, Logs, LogsError, ReplicaReport, gateway};
+use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
 
 /// Logs in one answer.
 const MAX_LISTED: usize = 256;
@@ -62,7 +62,7 @@ pub(crate) fn start(
     let joining = hold(node.service(STORAGE), JOIN);
     let joining = if is_steady { joining } else { joining.unlisted() };
     let others = for_users(node.service(LOGS), &parts);
-    let others = for_members(others, &parts);
+    let others = for_upkeep(for_members(others, &parts), &parts);
     Ok(vec![storage.start()?, joining.start()?, others.unlisted().start()?])
 }
 
@@ -236,6 +236,30 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
             }
         },
     )
+}
+
+/// What a node tells of its disk, and its scrub.
+fn for_upkeep(service: Service, parts: &Arc<Parts>) -> Service {
+    let service = on(service, parts, "load", of_members, async |parts, _, (): ()| {
+        parts.logs().own_load().await
+    });
+    let service = on(service, parts, "reserve", of_members, async |parts, caller, ms: u64| {
+        parts.logs().be_reserved(caller, ms).await
+    });
+    let service = on(service, parts, "usage", of_members, async |parts, _, (): ()| {
+        let zone = parts.logs().node.location_of(parts.store.own()).and_then(|it| it.zone);
+        apart(move || parts.store.usage(zone)).await
+    });
+    let service = on(service, parts, "scrub", of_members, async |parts, _, (): ()| {
+        parts.store.scrub.start();
+        Ok(())
+    });
+    let service = on(service, parts, "usage-all", of_members, async |parts, _, (): ()| {
+        Ok(parts.logs().ask_each::<Usage>("usage").await)
+    });
+    on(service, parts, "scrub-all", of_members, async |parts, _, (): ()| {
+        Ok(parts.logs().ask_each::<()>("scrub").await)
+    })
 }
 
 fn inspect(store: &Store, wanted: &Inspect) -> LogsResult<Option<(LogSummary, ReplicaReport)>> {

@@ -13,14 +13,16 @@ use bytes::Bytes;
 use futures_core::Stream;
 use futures_util::stream::unfold;
 use net_node::{NodeId, RpcError, RpcStream};
-use net_types::UnixMillis;
+use net_types::{UnixMillis, lock};
 use tokio::time::Instant;
 
+use crate::heat::READER_BYTES;
 use crate::logs::Logs;
+use crate::names::NAMES;
 use crate::protocol::{Follow, LogsResult, Page, Position};
 use crate::routing::away;
-use crate::store::Reader;
-use crate::{LogsError, batch, gateway};
+use crate::store::{Reader, id_bytes};
+use crate::{ADMIN_LOG, LogsError, batch, gateway};
 
 /// Time between two attempts to find a replica.
 const RETRY: Duration = Duration::from_millis(200);
@@ -28,6 +30,8 @@ const RETRY: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Attempts after which the replicas are searched again: other nodes may have taken the log.
 const ATTEMPTS_PER_SEARCH: u32 = 5;
+/// Round trips that differ by less are equal, and the leader is read then: it has each event first.
+const SAME_DISTANCE: Duration = Duration::from_millis(2);
 
 /// An event of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,35 +85,78 @@ pub(crate) struct Pages {
     /// When the first of these attempts failed.
     failing_since: Option<Instant>,
     has_read: bool,
+    /// Whether the own node had no replica when the source was chosen.
+    lacked_replica: bool,
 }
 
 impl Pages {
     pub(crate) fn new(logs: Logs, follow: Follow) -> Self {
         let is_routed = logs.gate.is_some();
         let follow = Follow { is_routed, ..follow };
-        Self { logs, follow, source: None, attempts: 0, failing_since: None, has_read: false }
+        Self {
+            logs,
+            follow,
+            source: None,
+            attempts: 0,
+            failing_since: None,
+            has_read: false,
+            lacked_replica: false,
+        }
     }
 
     async fn open(&mut self) -> LogsResult<Source> {
         let peer = match &self.logs.gate {
             Some(gate) => gate.node(),
             None => {
+                self.lacked_replica = self.logs.store().is_some() && !self.has_replica();
                 if self.attempts == 0
                     && let Some(store) = self.logs.store()
                     && let Ok(reader) = gateway::read(&store, &self.follow).await
                 {
                     return Ok(Source::Here(reader));
                 }
-                // Another one each time; the leader has each event first.
+                // Another one each time.
                 let Follow { log, log_id, .. } = &self.follow;
                 let mut replicas = self.logs.locate(log, log_id).await?.candidates();
                 replicas.retain(|replica| self.logs.is_present(*replica));
+                self.nearest_first(&mut replicas);
                 let next = self.attempts as usize % replicas.len().max(1);
                 *replicas.get(next).ok_or_else(|| away(log))?
             }
         };
         let stream = self.logs.stream_client(peer).server_stream("follow", &self.follow).await;
         Ok(Source::Elsewhere(peer, stream?))
+    }
+
+    fn has_replica(&self) -> bool {
+        let held = self.logs.store().and_then(|store| store.get(&id_bytes(&self.follow.log_id)?));
+        held.is_some_and(|held| held.running().is_ok_and(|handle| !handle.is_late()))
+    }
+
+    /// Puts the nearest replica before the leader, if it is clearly nearer.
+    fn nearest_first(&self, replicas: &mut [NodeId]) {
+        let peers = self.logs.node.peers();
+        let distance = |node: &NodeId| {
+            let (_, peer) = peers.iter().find(|(id, peer)| id == node && !peer.is_silent)?;
+            Some(peer.least_rtt)
+        };
+        let distances: Vec<_> = replicas.iter().map(distance).collect();
+        if let Some(nearest) = clearly_nearest(&distances) {
+            replicas[..=nearest].rotate_right(1);
+        }
+    }
+
+    /// Counts a page for the log's placement, and changes to a replica that has moved to this node.
+    fn note_read(&mut self, page: &Page) {
+        // All nodes follow these logs.
+        if self.logs.registry.is_some() && ![NAMES, ADMIN_LOG].contains(&&*self.follow.log) {
+            let bytes: usize = page.entries.iter().map(Bytes::len).sum();
+            let bytes = bytes as u64 + if self.has_read { 0 } else { READER_BYTES };
+            lock(&self.logs.placing).heat.add(Instant::now(), &self.follow.log_id, bytes);
+        }
+        if self.lacked_replica && self.has_replica() {
+            self.source = None;
+        }
     }
 
     /// The next events, once there are any, or `None` after the last that was asked for.
@@ -145,6 +192,7 @@ impl Pages {
             };
             let error = match next {
                 Ok(Some(page)) => {
+                    self.note_read(&page);
                     (self.attempts, self.failing_since, self.has_read) = (0, None, true);
                     if let Some(last) = page.entries.last() {
                         let head = batch::Head::decode(last)
@@ -182,6 +230,13 @@ impl Pages {
         tokio::time::sleep(RETRY).await;
         Ok(())
     }
+}
+
+/// The place of the shortest round trip, if it is clearly shorter than the first one.
+fn clearly_nearest(distances: &[Option<Duration>]) -> Option<usize> {
+    let first = (*distances.first()?)?;
+    let known = distances.iter().enumerate().filter_map(|(at, distance)| Some(((*distance)?, at)));
+    known.min().filter(|(least, _)| *least + SAME_DISTANCE < first).map(|(_, at)| at)
 }
 
 /// The existing and future events of a log. Ends after an error.
@@ -269,5 +324,17 @@ impl Stream for Tail {
             return Poll::Ready(Some(Err(error)));
         }
         Poll::Ready(self.ready.pop_front().map(Ok))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_is_read_unless_another_replica_is_clearly_nearer() {
+        let ms = |ms| Some(Duration::from_millis(ms));
+        assert_eq!(clearly_nearest(&[ms(80), None, ms(30), ms(3)]), Some(3));
+        assert_eq!(clearly_nearest(&[ms(2), ms(1)]), None);
     }
 }

@@ -18,6 +18,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use net_detect::LocationNames;
 use net_node::StopSignals;
 use thiserror::Error;
 
@@ -32,6 +33,9 @@ const MAX_NODES: u8 = 9;
 /// The flags whose values rise by one from node to node.
 const ETCD_PORT: &str = "--etcd-port";
 const DNS_PORT: &str = "--dns-port";
+/// The flags with a list of values, which the nodes take in turn.
+const ZONE: &str = "--zone";
+const MACHINE: &str = "--machine";
 
 /// Run a cluster on this machine until Ctrl-C.
 #[derive(Debug, Args)]
@@ -63,6 +67,12 @@ pub(crate) struct DevArguments {
     /// Maximum number of active clients per node [default: 200]
     #[arg(long, value_name = "NUMBER")]
     max_clients: Option<u16>,
+    /// Zones, separated by commas. The nodes take them in turn
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = LocationNames::parse)]
+    zone: Vec<String>,
+    /// Names of machines, separated by commas. The nodes take them in turn [default: the host name]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = LocationNames::parse)]
+    machine: Vec<String>,
 }
 
 impl DevArguments {
@@ -85,8 +95,10 @@ impl DevArguments {
             (ETCD_PORT, self.etcd_port.map(u64::from)),
             (DNS_PORT, self.dns_port.map(u64::from)),
         ];
-        let given = flags.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        given.flat_map(|(name, value)| [name.to_owned(), value.to_string()]).collect()
+        let given = flags.into_iter().filter_map(|(name, value)| Some((name, value?.to_string())));
+        let lists = [(ZONE, self.zone.join(",")), (MACHINE, self.machine.join(","))];
+        let given = given.chain(lists.into_iter().filter(|(_, names)| !names.is_empty()));
+        given.flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 }
 
@@ -99,6 +111,13 @@ fn flags_of(number: u64, flags: &[String]) -> Vec<String> {
             && let Ok(first) = port.parse::<u64>()
         {
             *port = (first + number - 1).to_string();
+        }
+    }
+    for name in [ZONE, MACHINE] {
+        let names = flags.iter().position(|flag| flag == name).map(|at| at + 1);
+        if let Some(names) = names.and_then(|at| flags.get_mut(at)) {
+            let own = names.split(',').cycle().nth(number.saturating_sub(1) as usize);
+            *names = own.unwrap_or_default().to_owned();
         }
     }
     flags

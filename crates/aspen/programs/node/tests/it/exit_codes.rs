@@ -120,6 +120,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("proxy start --target 127.0.0.1:1", UNAVAILABLE),
     ("blob put FILE", 0),
     ("blob get HASH", NOT_FOUND),
+    ("log scrub --wait", 0),
     ("blob ls", 0),
     ("blob show HASH", NOT_FOUND),
     ("blob status", 0),

@@ -47,13 +47,26 @@ Examples:
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Show the settings of a log, its leader, and how far each replica is
+    /// Show the settings of a log, its leader, and how far each replica is; without a name, what each node
+    /// stores
     #[command(after_help = "\
 Examples:
-  net-mesh log status sensors/temperature")]
+  net-mesh log status sensors/temperature
+  net-mesh log status                                     zone, bytes, damage and last scrub of each node")]
     Status {
         /// Name of the log
-        log: String,
+        log: Option<String>,
+    },
+    /// Have each node read all its logs now, and repair damage from other replicas. Nodes do so themselves once
+    /// a week, at a low pace
+    #[command(after_help = "\
+Examples:
+  net-mesh log scrub                                      \"log status\" shows how far the nodes are
+  net-mesh log scrub --wait                               fails if a log stays damaged, and lists these logs")]
+    Scrub {
+        /// Wait for the end, and show the result. After Ctrl-C the nodes continue
+        #[arg(long)]
+        wait: bool,
     },
     /// Drop old events
     #[command(after_help = "\

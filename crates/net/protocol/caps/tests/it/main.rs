@@ -4,7 +4,6 @@
 mod answers;
 mod encodings;
 mod parts;
-mod places;
 mod questions;
 
 use net_caps::{Amount, CapabilitySet, Gpu, Hardware, Limits, Model, Predicate, Software, Tool};

@@ -12,13 +12,14 @@ use tokio::task::JoinSet;
 use super::{ANSWER_TIME, ASKED, Logs, SEARCH_TIME, USUAL_REPLICAS, ask, name_of};
 use crate::manifest::FORMAT;
 use crate::names::{Change, Listed, NAMES};
+use crate::plan::Presence;
 use crate::protocol::{Command, HOLD, HostReplica, JOIN, STORAGE};
 use crate::registry::{Home, Registry};
 use crate::routing::{Known, Retry};
 use crate::{Log, LogsError, Manifest, Settings, admin};
 
 impl Logs {
-    /// Creates a log on the nodes that store logs and rank best for its name.
+    /// Creates a log on nodes in different zones, else on different machines, and with much free space.
     pub async fn create(&self, name: &str, mut settings: Settings) -> Result<Log, LogsError> {
         let name = name_of(name)?;
         settings = admin::settings_for(&name, settings);
@@ -64,7 +65,8 @@ impl Logs {
                 return Err(LogsError::Exists { name });
             }
         }
-        let nodes = self.without_dead(nodes, settings.replicas).await;
+        let best = self.best_of(&name, &nodes, settings.replicas.max(USUAL_REPLICAS) + ASKED);
+        let nodes = self.without_dead(best, settings.replicas).await;
         let wanted = if settings.replicas == 0 { USUAL_REPLICAS } else { 0 };
         if settings.replicas == 0 {
             let steady = self.providers(JOIN);
@@ -76,7 +78,7 @@ impl Logs {
             };
             settings.check()?;
         }
-        let members: Vec<NodeId> = nodes.into_iter().take(settings.replicas).collect();
+        let members = self.best_of(&name, &nodes, settings.replicas);
         let team = self.team.as_deref().map(str::to_owned);
         let manifest =
             Manifest { wanted, team, ..new_manifest(&name, &members, settings, home.id) };
@@ -100,6 +102,16 @@ impl Logs {
         let _ = self.decide(registry, &what, &Change::Moved(Listed::new(&manifest))).await;
         self.note(&manifest.id, Known { leader: members.first().copied(), members });
         Ok(Log::new(self.clone(), name, manifest.id))
+    }
+
+    /// The best of some nodes for a new log, the best first.
+    fn best_of(&self, name: &str, nodes: &[NodeId], count: usize) -> Vec<NodeId> {
+        let steady = self.providers(JOIN);
+        let presence = |node: &NodeId| match steady.contains(node) {
+            true => (*node, Presence::Steady),
+            false => (*node, Presence::Passing),
+        };
+        self.topology(&nodes.iter().map(presence).collect()).complete(name.as_bytes(), &[], count)
     }
 
     /// The nodes for a new log with so many replicas, the best first. Dead nodes stay in the directory for a

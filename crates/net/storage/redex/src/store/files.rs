@@ -4,6 +4,7 @@
 //! DIR/lock                    held by the process that uses the folder
 //! DIR/names                   which list of logs the node follows
 //! DIR/starts                  the starts of this node and of its peers; detects an old or copied folder
+//! DIR/log-scrub               how far the scrub is, and when the last one ended
 //! DIR/removed                 ids of logs that were removed, one in a line
 //! DIR/logs/NAME/log.json      what the log is
 //! DIR/logs/NAME/known         what the log had: number of openings, position after the last safe entry

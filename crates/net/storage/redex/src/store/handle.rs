@@ -247,6 +247,28 @@ impl ReplicaHandle {
         self.view.borrow().role == Role::Leader
     }
 
+    /// Whether this replica leads a log whose members all answer and stay.
+    pub(crate) fn leads_all(&self) -> bool {
+        let view = self.view.borrow();
+        let (have, _, all) = view.contact;
+        view.role == Role::Leader
+            && have == all
+            && !view.manifest.is_changing()
+            && !view.manifest.has_ended()
+    }
+
+    /// The bytes of the events, and of the segment that each replica reserves. All replicas agree on it, while
+    /// their files differ.
+    pub(crate) fn weight(&self) -> u64 {
+        self.log.kept_bytes() + LOG_SEGMENT_BYTES
+    }
+
+    /// Whether the log is still on its way to this node.
+    pub(crate) fn is_joining(&self) -> bool {
+        let view = self.view.borrow();
+        view.is_late && !view.manifest.members.contains(&self.own.0)
+    }
+
     /// Whether other nodes keep the log too.
     pub(crate) fn is_shared(&self) -> bool {
         self.manifest().members.len() > 1
@@ -332,6 +354,10 @@ impl ReplicaHandle {
         from: Position,
         until: Option<u64>,
     ) -> Result<Reader, LogsError> {
+        if self.is_joining() {
+            // It cannot tell yet where the newest events are, or those of a time.
+            return Err(LogsError::Unreachable("this replica is still getting the log".to_owned()));
+        }
         let is_shared = self.manifest().members.len() > 1;
         let is_full = is_shared.then(|| self.is_full.clone());
         Reader::new(self.log.clone(), self.view.clone(), from, until, is_full).await
@@ -357,6 +383,7 @@ impl ReplicaHandle {
         let view = self.view.borrow();
         match (&view.fault, view.is_late) {
             (Some(_), _) => "failed".to_owned(),
+            (None, _) if self.damage().is_some() => "damaged".to_owned(),
             (None, true) => "catching up".to_owned(),
             (None, false) if view.share_fault.is_some() => SHARE_FULL.to_owned(),
             (None, false) => view.role.name().to_owned(),

@@ -15,6 +15,7 @@ mod peers;
 mod reader;
 mod recent;
 mod repair;
+mod scrub;
 mod share;
 mod starts;
 mod task;
@@ -52,6 +53,8 @@ pub use led::LedLog;
 use peers::Peers;
 pub(crate) use reader::{Reader, apart};
 use repair::Broken;
+pub(crate) use scrub::Scrub;
+pub use scrub::ScrubStatus;
 use starts::Starts;
 
 /// Threads that write all logs; a sync keeps one busy.
@@ -82,6 +85,7 @@ pub(crate) struct Store {
     /// The folder, until the store is stopped.
     claim: Mutex<Option<Claim>>,
     greeted: Mutex<Greeted>,
+    pub(crate) scrub: Arc<scrub::Control>,
 }
 
 impl Drop for Store {
@@ -145,6 +149,7 @@ impl Store {
             changing: tokio::sync::Mutex::default(),
             claim: Mutex::new(Some(Claim(folder_lock))),
             greeted: Mutex::default(),
+            scrub: Arc::new(scrub::Control::open(folder)),
             files,
         });
         store.update_disk_state();
@@ -214,6 +219,12 @@ impl Store {
             Held::Running(_) | Held::Damaged(..) | Held::Moved(..) => None,
         };
         (changes, self.all().iter().filter_map(led).collect())
+    }
+
+    /// Bytes that logs can take before the disk is almost full.
+    pub(crate) fn free_bytes(&self) -> Result<u64, LogsError> {
+        let usage = self.folder.usage().map_err(|error| LogsError::Storage(error.to_string()))?;
+        Ok(usage.available_bytes.saturating_sub(usage.low_bytes()))
     }
 
     /// Notes whether the disk has room for events, beside what is needed to free some.
@@ -366,6 +377,7 @@ impl Store {
         out.gauges("net_logs", "Logs that this node stores, by its part in them.", "role", roles);
         let help = "Messages to other replicas that were dropped because too many waited; they are sent again.";
         out.counter("net_log_messages_dropped_total", help, self.shared.peers.dropped());
+        self.measure_scrub(out);
     }
 
     /// A frame of another replica: the log's id and a message, or a single byte that says what became of the

@@ -5,9 +5,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use net_redex::{Log, Position, Settings};
+use net_node::NodeId;
+use net_redex::{Log, Position, Settings, Usage};
 
-use crate::mesh::{Mesh, read, texts};
+use crate::mesh::{Mesh, read, texts, until};
 
 async fn pause() {
     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -192,4 +193,51 @@ async fn the_only_replica_names_what_is_damaged_and_changes_nothing() {
     assert!(error.contains("damaged"), "{error}");
     let after = fs::read(first_segment(&mesh.folder(0))).unwrap();
     assert!(before == after);
+}
+
+/// Scrubs all nodes, and returns what a member says then.
+async fn scrub(mesh: &Mesh, at: usize) -> Usage {
+    let (logs, node) = (mesh.logs(at), NodeId(mesh.id(at)));
+    logs.scrub().await.unwrap().remove(&node).unwrap().unwrap();
+    let usage = async || logs.usage().await.unwrap().remove(&node).unwrap().unwrap();
+    until("the end of the scrub", async || !usage().await.scrub.is_running).await;
+    usage().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_repairs_an_old_segment_that_nobody_reads() {
+    let mut mesh = Mesh::start(3).await;
+    create(&mesh, 3).await;
+    // The log continues in another segment.
+    mesh.stop(1).await;
+    mesh.start_member(1).await;
+    wait_until_whole(&mesh, 100).await;
+    assert_eq!(scrub(&mesh, 1).await.scrub.damaged, 0);
+    damage(&mesh.folder(1), 0.3, |rest| rest[0] ^= 0xff);
+    let usage = scrub(&mesh, 1).await;
+    assert_eq!((usage.scrub.damaged, usage.scrub.repaired, usage.damaged.len()), (1, 1, 0));
+    assert_eq!(scrub(&mesh, 1).await.scrub.damaged, 0);
+    assert!(!mesh.folder(1).join("damaged").exists(), "the replica was not given up");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_of_an_only_replica_fixes_a_bit_and_reports_worse_damage() {
+    let mut mesh = Mesh::start(1).await;
+    let log = create(&mesh, 1).await;
+    damage(&mesh.folder(0), 0.3, flip);
+    let usage = scrub(&mesh, 0).await;
+    assert_eq!((usage.scrub.damaged, usage.scrub.repaired, usage.damaged.len()), (1, 1, 0));
+    assert_eq!(texts(&read(&log, Position::Start).await), expected(100));
+    damage(&mesh.folder(0), 0.3, spoil);
+    let usage = scrub(&mesh, 0).await;
+    assert_eq!((usage.scrub.damaged, usage.scrub.repaired, &*usage.damaged[0].name), (1, 0, "x"));
+    assert!(mesh.has_fault(0, "damaged"));
+    assert_eq!(log.status().await.unwrap().replicas[0].role, "damaged");
+    let saved = || fs::read_to_string(mesh.folder(0).join("log-scrub")).unwrap_or_default();
+    let ended = format!(r#""since_ms":{}"#, usage.scrub.ended_ms.unwrap());
+    until("the result on disk", async || saved().contains(&ended)).await;
+    mesh.stop(0).await;
+    mesh.start_member(0).await;
+    let after = mesh.logs(0).usage().await.unwrap().into_values().next().unwrap().unwrap();
+    assert_eq!(after.scrub, usage.scrub);
 }

@@ -7,6 +7,7 @@ mod faults;
 mod lists;
 mod mesh;
 mod names;
+mod placement;
 mod recovery;
 mod retention;
 mod shares;

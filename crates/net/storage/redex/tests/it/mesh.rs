@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use net_node::caps::CapabilitySet;
 use net_node::{EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 use net_redex::{Event, Log, Logs, Position, ReplicaReport, Storage, StorageOptions};
 use tempfile::TempDir;
@@ -18,13 +19,22 @@ pub(crate) struct Mesh {
     pub(crate) members: Vec<Option<Member>>,
     /// For members that start from now on.
     pub(crate) options: StorageOptions,
+    /// The zones of the first members.
+    zones: Vec<&'static str>,
 }
 
 impl Mesh {
     pub(crate) async fn start(size: usize) -> Self {
-        let members = (0..size).map(|_| None).collect();
-        let options = StorageOptions::default();
-        let mut mesh = Self { folder: TempDir::new().unwrap(), members, options };
+        Self::start_in(size, &[], StorageOptions::default()).await
+    }
+
+    pub(crate) async fn start_in(
+        size: usize,
+        zones: &[&'static str],
+        options: StorageOptions,
+    ) -> Self {
+        let (members, zones) = ((0..size).map(|_| None).collect(), zones.to_vec());
+        let mut mesh = Self { folder: TempDir::new().unwrap(), members, options, zones };
         for at in 0..size {
             mesh.start_member(at).await;
             // A test may stop the only node that knows the list next.
@@ -76,6 +86,10 @@ impl Mesh {
         let bind = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
         let config = MeshConfig::new(EntityKeypair::from_seed([at as u8 + 1; 32]), secret, bind);
         let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
+        if let Some(zone) = self.zones.get(at) {
+            let tags = CapabilitySet::builder().tag(&format!("zone={zone}")).build().unwrap();
+            node.declare("location", tags).unwrap();
+        }
         for other in &others {
             node.connect(other).await.unwrap();
         }

@@ -27,7 +27,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
     match command {
         LogCommand::Append(AppendLog { log, .. })
         | LogCommand::Tail(TailLog { log, .. })
-        | LogCommand::Status { log }
+        | LogCommand::Status { log: Some(log) }
         | LogCommand::Trim { log, .. }
             if is_for_operators(log) =>
         {
@@ -38,6 +38,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         {
             Ok(vec![Intent::Operate {}])
         }
+        LogCommand::Status { log: None } | LogCommand::Scrub { .. } => Ok(vec![Intent::Operate {}]),
         LogCommand::Recover(RecoverLog { log: None, .. }) => Ok(vec![
             Intent::Operate {},
             Intent::Read { prefix: prefix("")? },
@@ -48,7 +49,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         }
         LogCommand::Tail(TailLog { log, .. })
         | LogCommand::Ls { prefix: log }
-        | LogCommand::Status { log } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
+        | LogCommand::Status { log: Some(log) } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
         LogCommand::Trim { log, .. }
         | LogCommand::Recover(RecoverLog { log: Some(log), .. })
         | LogCommand::Rm { log, .. } => {

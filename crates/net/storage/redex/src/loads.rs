@@ -1,0 +1,178 @@
+//! What storage nodes tell each other for the placement of logs: how full they are, and which logs they read.
+//!
+//! Invariants: a node asks [`MAX_SURVEYED_NODES`] others at most in one interval; it takes part in one optional
+//! move at a time, whichever leaders ask.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use net_node::NodeId;
+use net_placement::{Candidate, Load, Standing, Topology};
+use net_types::lock;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::heat::{Heat, decayed};
+use crate::limits::{MAX_MOVE_PAUSE, MAX_SURVEYED_NODES};
+use crate::plan::Presence;
+use crate::protocol::LogsResult;
+use crate::store::{Store, apart};
+use crate::{Logs, LogsError};
+
+/// How a node is loaded with logs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct NodeLoad {
+    pub(crate) used_bytes: u64,
+    pub(crate) free_bytes: u64,
+    /// The bytes that were read lately through the node, by the ids of the logs that it reads most.
+    pub(crate) reads: BTreeMap<String, u64>,
+}
+
+/// A replica that moves although its log is healthy.
+#[derive(Clone, Debug)]
+pub(crate) struct OptionalMove {
+    pub(crate) log_id: String,
+    /// The members afterwards.
+    pub(crate) members: Vec<NodeId>,
+}
+
+/// What the tasks of a node share for the placement of logs.
+#[derive(Default)]
+pub(crate) struct Placing {
+    /// See [`crate::StorageOptions::balance_interval`].
+    pub(crate) interval: Duration,
+    /// When each node was asked, and its answer.
+    loads: BTreeMap<NodeId, (Instant, Option<NodeLoad>)>,
+    /// The leader for whose move this node is reserved, and until when.
+    reserved: Option<(NodeId, Instant)>,
+    /// What is read through this node.
+    pub(crate) heat: Heat,
+    /// The storage nodes at the last look; nothing while a log that this node leads needs other replicas.
+    pub(crate) calm: Option<BTreeMap<NodeId, Presence>>,
+    /// The optional move that this node leads. It is called off once it is not here any more.
+    pub(crate) moving: Option<OptionalMove>,
+}
+
+impl Placing {
+    pub(crate) fn new(interval: Duration) -> Self {
+        Self { interval, ..Self::default() }
+    }
+
+    /// The bytes of a log that were read lately through a node.
+    pub(crate) fn reads(&self, node: NodeId, log_id: &str) -> u64 {
+        let Some((asked, Some(load))) = self.loads.get(&node) else { return 0 };
+        load.reads.get(log_id).map_or(0, |bytes| decayed(*bytes, asked.elapsed()))
+    }
+
+    /// Reserves this node for a leader for some time from now on, unless another leader has it.
+    fn reserve(&mut self, leader: NodeId, time: Duration) -> bool {
+        let now = Instant::now();
+        let is_free = self.reserved.is_none_or(|(other, until)| other == leader || until <= now);
+        if is_free {
+            self.reserved = Some((leader, now + time.min(MAX_MOVE_PAUSE)));
+        }
+        is_free
+    }
+}
+
+impl Logs {
+    /// The nodes that are there, with their locations and their last loads.
+    pub(crate) fn topology(&self, nodes: &BTreeMap<NodeId, Presence>) -> Topology {
+        let candidate = |(id, presence): (&NodeId, &Presence)| {
+            let load =
+                lock(&self.placing).loads.get(id).and_then(|(_, it)| Some(it.as_ref()?.load()));
+            let standing = match presence {
+                Presence::Gone(_) | Presence::Removed | Presence::Cordoned => Standing::Closed,
+                _ if load.is_some_and(|load| load.free_bytes == 0) => Standing::Full,
+                Presence::Steady => Standing::Steady,
+                Presence::Passing => Standing::Passing,
+            };
+            let location = self.node.location_of(*id).unwrap_or_default();
+            (*id, Candidate { location, standing, load })
+        };
+        Topology { nodes: nodes.iter().map(candidate).collect() }
+    }
+
+    /// Asks the nodes with the oldest answers for their loads, as far as these are due.
+    pub(crate) async fn survey(&self) {
+        let mut nodes = self.storage_nodes("");
+        {
+            let mut placing = lock(&self.placing);
+            placing.loads.retain(|node, _| nodes.contains(node));
+            let asked = |node: &NodeId| placing.loads.get(node).map(|(asked, _)| *asked);
+            let is_due =
+                |node: &NodeId| asked(node).is_none_or(|it| it.elapsed() >= placing.interval);
+            let recent = nodes.iter().filter(|node| !is_due(node)).count();
+            nodes.retain(is_due);
+            nodes.sort_by_key(asked);
+            nodes.truncate(MAX_SURVEYED_NODES.saturating_sub(recent));
+        }
+        let ask = async |node: NodeId| {
+            let load = self.ask_replica(node, "load", &()).await.ok();
+            lock(&self.placing).loads.insert(node, (Instant::now(), load));
+        };
+        join_all(nodes.into_iter().map(ask)).await;
+    }
+
+    /// Reserves a node for a move of this one, and notes its load. `false` if the node is busy.
+    pub(crate) async fn reserve(&self, node: NodeId, time: Duration) -> LogsResult<bool> {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let Some(load) = self.ask_replica(node, "reserve", &ms).await? else { return Ok(false) };
+        lock(&self.placing).loads.insert(node, (Instant::now(), Some(load)));
+        Ok(true)
+    }
+
+    /// Answers [`Logs::reserve`]. A node that has just started waits: it may be one of many that restart.
+    pub(crate) async fn be_reserved(
+        &self,
+        leader: NodeId,
+        ms: u64,
+    ) -> LogsResult<Option<NodeLoad>> {
+        let is_reserved = {
+            let mut placing = lock(&self.placing);
+            self.started.elapsed() >= placing.interval
+                && placing.reserve(leader, Duration::from_millis(ms))
+        };
+        if is_reserved { self.own_load().await.map(Some) } else { Ok(None) }
+    }
+
+    pub(crate) async fn own_load(&self) -> LogsResult<NodeLoad> {
+        let store = self.store().ok_or(LogsError::Stopping)?;
+        let reads = lock(&self.placing).heat.hottest(Instant::now());
+        apart(move || {
+            Ok(NodeLoad { used_bytes: used_bytes(&store), free_bytes: store.free_bytes()?, reads })
+        })
+        .await
+    }
+}
+
+/// A replica that is moving away does not count: its node hears last that the move is over.
+fn used_bytes(store: &Store) -> u64 {
+    let held = store.all();
+    let staying = held.iter().filter_map(|held| held.running().ok()).filter(|handle| {
+        let manifest = handle.manifest();
+        let next = manifest.change.as_ref().map_or(&[][..], |change| &change.next);
+        next.is_empty() || next.contains(&store.own().0)
+    });
+    staying.map(|handle| handle.weight()).sum()
+}
+
+impl NodeLoad {
+    fn load(&self) -> Load {
+        let Self { used_bytes, free_bytes, .. } = *self;
+        Load { used_bytes, free_bytes, room_bytes: used_bytes.saturating_add(free_bytes) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_reserved_for_one_leader_at_a_time() {
+        let (mut placing, long) = (Placing::default(), Duration::MAX);
+        assert!(placing.reserve(NodeId(1), long) && !placing.reserve(NodeId(2), Duration::ZERO));
+        assert!(placing.reserve(NodeId(1), Duration::ZERO) && placing.reserve(NodeId(2), long));
+    }
+}

@@ -10,7 +10,7 @@ use aspen_api::{ApiError, Lineage, RequestId};
 use aspen_auth::Verified;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
-use net_blobs::Blobs;
+use net_blobs::{BlobKey, Blobs};
 use net_disk::Room;
 use net_node::MeshNode;
 use tokio::runtime::Handle;
@@ -69,6 +69,9 @@ pub struct Site {
     pub guarded_store: AnyStore,
     /// The blobs that the members store for each other. They answer once the node has started.
     pub blobs: Blobs,
+    /// The key that encrypts the blobs on this node's disk, if they are encrypted. The system that has the seal
+    /// key sets it.
+    pub blob_key: Option<BlobKey>,
     /// The room on this node's disk. Count the files of a team in an account, so that they stay within its
     /// share.
     pub room: Room,

@@ -71,6 +71,7 @@ pub async fn site(
         guarded_store: store.clone(),
         store,
         blobs: Blobs::through(&mesh, mesh.node_id()),
+        blob_key: None,
         room: net_disk::Room::default(),
         pool: tokio::runtime::Handle::current(),
         ports: Ports {

@@ -1,4 +1,5 @@
-//! Reads all pieces of all blobs of this node, and repairs damaged ones from other copies.
+//! Reads all pieces of all blobs of this node, and repairs damaged ones from other copies. It repairs damaged
+//! frames of pieces and records from the index.
 //!
 //! A pass runs once a week at a low pace, or at full speed when an operator asks. Its position is on disk, so a
 //! node that restarts often still reads everything.
@@ -19,8 +20,9 @@ use crate::peers::Peers;
 use crate::protocol::BlobResult;
 use crate::record::Record;
 use crate::repair::restore;
+use crate::segments::Segments;
 use crate::store::{Store, unix_ms};
-use crate::totals::SCRUB;
+use crate::totals::{PIECE, POLICIES, RECORD, ROSTER, SCRUB, key};
 
 /// A small piece counts as so many bytes for the pace, since it costs a seek.
 const LEAST_BYTES: u64 = 64 << 10;
@@ -68,9 +70,13 @@ pub(crate) struct Control {
 
 impl Control {
     /// Continues where an earlier process has stopped.
-    pub(crate) fn of(value: Option<&[u8]>) -> Self {
-        let state = value.and_then(|value| serde_json::from_slice(value).ok());
-        let state = state.unwrap_or_else(|| State { since_ms: unix_ms(), ..State::default() });
+    pub(crate) fn of(segments: &Segments) -> Self {
+        // If the index is damaged there, the node starts without it and builds the index again.
+        let entry = segments.get(SCRUB).ok().flatten();
+        let state = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok());
+        // The number of the first segment is the time of the first start, however short that run was.
+        let since_ms = segments.first_number().unwrap_or_else(unix_ms);
+        let state = state.unwrap_or(State { since_ms, ..State::default() });
         Self { state: state.into(), ..Self::default() }
     }
 
@@ -149,10 +155,11 @@ impl Scrub {
     /// Reads a page of blobs, if a pass is due. Returns whether the pass continues.
     async fn step(&mut self) -> BlobResult<bool> {
         let store = self.peers.store.clone();
+        store.segments.key_known().await;
         let mut state = store.scrub.take();
         if !state.status.is_running {
             if !state.is_due(unix_ms()) {
-                // The time until the first pass must not begin again with each start.
+                // The time until the first pass must outlast the first segment.
                 if !self.is_saved && store.segments.totals(|totals| totals.blobs > 0) {
                     self.save(state).await;
                 }
@@ -160,14 +167,21 @@ impl Scrub {
             }
             state = state.begun(false);
         }
-        let page = store.run(move |store| store.records(state.after)).await?;
+        let page = store.run(move |store| read_page(store, state.after)).await?;
         if page.is_empty() {
             state.since_ms = unix_ms();
             (state.status.is_running, state.status.ended_ms) = (false, Some(state.since_ms));
         }
-        for record in page {
+        for (record, sound_bytes) in page {
             let blob = record.hash;
-            if record.wanted() > 0 && !self.check(record, &mut state).await? {
+            let is_current = match sound_bytes {
+                Some(bytes) => {
+                    state.status.blobs += 1;
+                    self.count(bytes, &mut state).await
+                }
+                None => record.wanted() == 0 || self.check(record, &mut state).await?,
+            };
+            if !is_current {
                 return Ok(true);
             }
             state.after = Some(blob);
@@ -192,16 +206,10 @@ impl Scrub {
         let (store, blob) = (self.peers.store.clone(), record.hash);
         let (pieces, mut is_whole) = store.run(move |store| pieces_of(store, &record)).await?;
         for piece in pieces {
-            let read =
-                move |store: &Store| Ok(store.get(&piece)?.map(|piece| piece.bytes.len() as u64));
-            let bytes = store.run(read).await?;
+            let bytes = store.run(move |store| read_piece(store, &piece)).await?;
             is_whole &= bytes.is_some();
-            state.status.bytes += bytes.unwrap_or(0);
-            if !store.scrub.show(*state) {
+            if !self.count(bytes.unwrap_or(0), state).await {
                 return Ok(false);
-            }
-            if !state.is_urgent {
-                self.pace(bytes.unwrap_or(0)).await;
             }
         }
         state.status.blobs += 1;
@@ -218,12 +226,56 @@ impl Scrub {
         Ok(true)
     }
 
+    /// Shows that bytes were read, and keeps the pace. `false` if another pass has taken the place of this one.
+    async fn count(&mut self, bytes: u64, state: &mut State) -> bool {
+        state.status.bytes += bytes;
+        let is_current = self.peers.store.scrub.show(*state);
+        if is_current && !state.is_urgent {
+            self.pace(bytes).await;
+        }
+        is_current
+    }
+
     async fn pace(&mut self, bytes: u64) {
         self.burst_bytes += bytes.max(LEAST_BYTES);
         if self.burst_bytes >= BURST_BYTES {
             let ms = std::mem::take(&mut self.burst_bytes) * 1_000 / SCRUB_BYTES_PER_SECOND;
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }
+    }
+}
+
+/// A page of records. Small blobs are read at once, since a trip to another thread takes longer than their
+/// read. A record comes with the bytes that were read if its blob is small and sound.
+fn read_page(store: &Store, after: Option<BlobHash>) -> BlobResult<Vec<(Record, Option<u64>)>> {
+    if after.is_none() {
+        [POLICIES, ROSTER].into_iter().for_each(|key| repair_frame(store, key));
+    }
+    let read = |record: Record| {
+        repair_frame(store, &key(RECORD, &record.hash));
+        // The size of a tree is only what its sender has stated.
+        let is_small = record.is_data && record.bytes <= LEAST_BYTES;
+        if !is_small || record.wanted() == 0 || record.is_damaged {
+            return Ok((record, None));
+        }
+        let (pieces, is_whole) = pieces_of(store, &record)?;
+        let sizes = pieces.iter().map(|piece| read_piece(store, piece));
+        let bytes: Option<u64> = sizes.collect::<BlobResult<Vec<_>>>()?.into_iter().sum();
+        Ok((record, bytes.filter(|_| is_whole)))
+    };
+    store.records(after)?.into_iter().map(read).collect()
+}
+
+/// The bytes of a piece, if it is sound.
+fn read_piece(store: &Store, hash: &BlobHash) -> BlobResult<Option<u64>> {
+    let bytes = store.get(hash)?.map(|piece| piece.bytes.len() as u64);
+    Ok(bytes.inspect(|_| repair_frame(store, &key(PIECE, hash))))
+}
+
+/// A scrub continues on a full disk. The next pass finds the frame again.
+fn repair_frame(store: &Store, key: &[u8]) {
+    if let Err(error) = store.segments.repair_frame(key) {
+        tracing::warn!(target: "net::blobs", %error, "cannot check or repair a frame");
     }
 }
 

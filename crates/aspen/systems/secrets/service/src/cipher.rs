@@ -33,8 +33,8 @@ impl SecretKey {
         bytes.try_into().ok().map(|key| Self(Zeroizing::new(key)))
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        &*self.0
+    pub(crate) fn as_bytes(&self) -> &[u8; KEY_BYTES] {
+        &self.0
     }
 
     /// The text for a key file.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;
 
-use net_types::lock_for_disk;
+use net_types::{lock, lock_for_disk};
 
 use super::{Segments, parse_name};
 
@@ -27,6 +27,11 @@ impl Segments {
     /// Whether the index is damaged, so that reads and writes fail.
     pub(crate) fn is_damaged(&self) -> bool {
         self.index.is_damaged()
+    }
+
+    /// The number of the oldest segment.
+    pub(crate) fn first_number(&self) -> Option<u64> {
+        lock(&self.names).keys().next().copied()
     }
 
     /// The segments that have entries, and no file.

@@ -1,15 +1,18 @@
 //! Frees the room of replaced and deleted frames: the live frames of a segment are appended again, and its file
 //! is removed.
 //!
+//! Plain bodies are encrypted on the way, if the map is encrypted.
+//!
 //! Invariant: a segment is removed only once the durable index names none of its frames.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 
 use net_types::{lock, lock_for_disk};
 
-use super::frame::{Frame, Kind, frames};
+use super::frame::{Frame, Kind, frames, is_sound};
 use super::writer::Fill;
-use super::{Segments, file_name};
+use super::{Entry, Segments, file_name};
 
 /// Each start begins a segment. So many that are nearly empty are joined.
 const SMALL_SEGMENTS: usize = 16;
@@ -45,16 +48,36 @@ impl Segments {
         // Empty segments need no copy, so they go first and make room for the others.
         let (empty, others) = chosen.split_at(chosen.partition_point(|fill| fill.live_bytes == 0));
         if !empty.is_empty() {
-            self.remove(empty)?;
+            self.remove(&empty.iter().map(|fill| fill.number).collect::<Vec<_>>())?;
         }
-        for fill in others {
-            self.evacuate(fill.number)?;
-            if self.is_empty(fill.number) {
-                self.remove(&[*fill])?;
-                self.index.merge()?;
-            }
+        others.iter().try_for_each(|fill| self.compact_one(fill.number))
+    }
+
+    /// Moves the live frames out of a segment, and removes it if none stays.
+    pub(super) fn compact_one(&self, number: u64) -> io::Result<()> {
+        self.evacuate(number)?;
+        if self.is_empty(number) {
+            self.remove(&[number])?;
+            self.index.merge()?;
         }
         Ok(())
+    }
+
+    /// Writes the frame of a key again if it is damaged, since the next rebuild of the index would lose the
+    /// key. The index has key and value. The body moves as it is, so the caller should have checked it.
+    pub(crate) fn repair_frame(&self, key: &[u8]) -> io::Result<()> {
+        let Some((entry, bytes)) = self.read_frame(key, |entry, _| entry.offset.into())? else {
+            return Ok(());
+        };
+        let salt = lock(&self.names).get(&entry.segment).map_or(0, |name| name.salt);
+        let body = match &bytes {
+            Some(bytes) if is_sound(bytes, salt, entry.offset) => return Ok(()),
+            Some(bytes) => &bytes[bytes.len() - entry.stored_bytes()..],
+            None if entry.body_bytes == 0 => &[],
+            None => return Ok(()),
+        };
+        tracing::warn!(target: "net::blobs", segment = entry.segment, offset = entry.offset, "a frame is damaged; writing it again");
+        self.relocate(&entry, key, body)
     }
 
     /// The segments to compact, those with the fewest live bytes first.
@@ -80,27 +103,30 @@ impl Segments {
         lock_for_disk(&self.writer).fills.get(&number).is_none_or(|fill| fill.live_bytes == 0)
     }
 
-    /// Appends a frame, if the key's entry is still at this place.
-    fn relocate(&self, place: (u64, u32), frame: Frame<'_>) -> io::Result<()> {
+    /// Appends the frame of an entry again, unless the key has a newer one. `body` is as its segment has it.
+    fn relocate(&self, entry: &Entry, key: &[u8], body: &[u8]) -> io::Result<()> {
+        let body = if entry.is_encrypted { Cow::Borrowed(body) } else { self.seal(key, body)? };
+        let frame = Frame { kind: Kind::Set, key, value: &entry.value, body: &body };
         let checksum = frame.checksum();
         let writer = &mut lock_for_disk(&self.writer);
-        match self.get(frame.key)? {
-            Some(old) if (old.segment, old.offset) == place => {
-                self.append(writer, (frame, checksum), Some(old))
-            }
+        match self.get(key)? {
+            Some(old) if old == *entry => self.append(writer, (frame, checksum), Some(old)),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Moves the live frames out of a segment. Bodies that cannot be read stay, since the fault may pass.
     fn evacuate(&self, number: u64) -> io::Result<()> {
-        let salt = lock(&self.salts).get(&number).copied();
-        let (bytes, is_whole) = match salt.map(|salt| self.read_segment(number, salt, 0)) {
+        let name = lock(&self.names).get(&number).copied();
+        let (bytes, is_whole) = match name.map(|name| self.read_segment(number, name, 0)) {
             Some(Err(error)) if error.kind() != ErrorKind::NotFound => return Err(error),
             read => read.and_then(Result::ok).unwrap_or_default(),
         };
-        for (offset, frame) in frames(&bytes, salt.unwrap_or(0), 0) {
-            self.relocate((number, offset), frame)?;
+        for (offset, frame) in frames(&bytes, name.unwrap_or_default().salt, 0) {
+            let is_here = |entry: &Entry| (entry.segment, entry.offset) == (number, offset);
+            if let Some(entry) = self.get(frame.key)?.filter(is_here) {
+                self.relocate(&entry, frame.key, frame.body)?;
+            }
         }
         // Only the index knows the keys of damaged frames. Their bodies move as they are: readers check them.
         let mut from = vec![1];
@@ -113,35 +139,34 @@ impl Segments {
             from = [last, &[0][..]].concat();
             for (key, entry) in page.iter().filter(|(_, entry)| entry.segment == number) {
                 let rest = bytes.get(entry.body_offset(key) as usize..).filter(|_| is_whole);
-                let Some(body) = rest.unwrap_or_default().get(..entry.body_bytes as usize) else {
-                    continue;
-                };
-                let frame = Frame { kind: Kind::Set, key, value: &entry.value, body };
-                self.relocate((number, entry.offset), frame)?;
+                if let Some(body) = rest.unwrap_or_default().get(..entry.stored_bytes()) {
+                    self.relocate(entry, key, body)?;
+                }
             }
         }
         Ok(())
     }
 
     /// Removes segments without live frames.
-    fn remove(&self, empty: &[Fill]) -> io::Result<()> {
+    fn remove(&self, empty: &[u64]) -> io::Result<()> {
         let mut writer = lock_for_disk(&self.writer);
         // The sums of an index that is not sound may be wrong.
         self.get(&[1])?;
         self.checkpoint(&mut writer)?;
         drop(writer);
-        for Fill { number, .. } in empty {
-            let Some(salt) = lock(&self.salts).get(number).copied() else { continue };
-            match self.disk.remove(&file_name(*number, salt)) {
+        for number in empty {
+            let Some(name) = lock(&self.names).get(number).copied() else { continue };
+            match self.disk.remove(&file_name(*number, name)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => lock(&self.salts).remove(number),
+                Ok(()) | Err(_) => lock(&self.names).remove(number),
             };
         }
         self.disk.sync_dir()?;
         // Only now, since a start builds the index again if it finds a file that the checkpoint lacks.
         let mut writer = lock_for_disk(&self.writer);
-        for fill in empty {
-            writer.fills.remove(&fill.number);
+        for number in empty {
+            writer.fills.remove(number);
+            self.encryption.iter().for_each(|encryption| encryption.note_removal(*number));
         }
         Ok(())
     }

@@ -81,6 +81,11 @@ fn parse(bytes: &[u8], seed: u64) -> Option<(Frame<'_>, u32)> {
     is_sound.then(|| (Frame { kind, key, value, body }, number(16)))
 }
 
+/// Whether `bytes`, which begin at an offset of a segment, begin with a sound frame.
+pub(super) fn is_sound(bytes: &[u8], salt: u64, offset: u32) -> bool {
+    parse(bytes, salt ^ u64::from(offset)).is_some()
+}
+
 /// The frames of a segment from an offset on, each with its offset. `bytes` begin at `from`.
 ///
 /// A gap in a part that was durable is damage, and the frames after it count. Any other gap is the torn end of

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod encrypted;
+
 use std::io::ErrorKind;
 
 use net_disk::MemoryDisk;
@@ -27,7 +29,7 @@ fn open(disk: &(impl Disk + Clone)) -> io::Result<Segments> {
 }
 
 fn open_at(disk: &(impl Disk + Clone), first_number: u64) -> io::Result<Segments> {
-    Segments::open(Arc::new(disk.clone()), SIZES, Seeds { salt: 7, first_number })
+    Segments::open(Arc::new(disk.clone()), SIZES, Seeds { salt: 7, first_number }, None)
 }
 
 fn set(map: &Segments, number: u64, body: &[u8]) -> io::Result<()> {
@@ -143,6 +145,25 @@ fn a_compaction_moves_damaged_frames_too() {
     map.tend(Thoroughness::Usual).unwrap();
     assert!(disk.open(&first).is_err());
     assert_eq!(contents(&map), model);
+}
+
+#[test]
+fn a_repaired_frame_survives_a_rebuild() {
+    // Bytes of the head, the key and the value of the first frame, which has no body, and of the second.
+    for at in [3, 12, 40, 64, 65 + 3, 65 + 40] {
+        let disk = CrashDisk::new(1);
+        let map = open(&disk).unwrap();
+        set(&map, 0, b"").and_then(|()| set(&map, 1, b"body")).and_then(|()| map.sync()).unwrap();
+        let (model, file) = (contents(&map), disk.list().unwrap().remove(0));
+        let places = || [0, 1].map(|number| map.get(&name(number)).unwrap().unwrap().offset);
+        assert_eq!(places(), [0, 65]);
+        disk.damage(&file, |bytes| bytes[at] ^= 1);
+        (0..3).for_each(|number| map.repair_frame(&name(number)).unwrap());
+        assert_eq!([places()[0] == 0, places()[1] == 65], [at >= 65, at < 65]);
+        map.index.damaged(&"a test");
+        map.tend(Thoroughness::Light).unwrap();
+        assert_eq!(contents(&map), model, "{at}");
+    }
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The logs, blobs and daemons of a member.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use aspen_cluster::ClusterNode;
@@ -48,8 +47,8 @@ fn list_id(site: Site) -> ListId {
 pub(crate) async fn start(
     site: &Site,
     node: &ClusterNode,
-    folder: &Path,
     clients: &Clients,
+    cache_bytes: Option<u64>,
 ) -> Result<Host, HostError> {
     let (asked, mesh) = (node.clone(), &site.mesh);
     let members = Arc::new(move || {
@@ -75,6 +74,8 @@ pub(crate) async fn start(
         is_reserved: Arc::new(is_reserved),
         members: Some(members.clone()),
         room: Some(site.room.clone()),
+        cache_bytes,
+        key: site.blob_key.clone(),
         ..StorageOptions::default()
     };
     let id = list_id(site.clone());
@@ -90,7 +91,7 @@ pub(crate) async fn start(
     let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, ..daemons };
     let remains = Some(maintenance::remains(node));
     let options = HostOptions { logs, blobs, daemons, secret: None, remains };
-    let mut host = Host::start(mesh, folder, options).await?;
+    let mut host = Host::start(mesh, &site.folder, options).await?;
     host.answer(mesh, may_ask)?;
     host.show(mesh, may_watch)?;
     // They are new, so nothing else has set them.

@@ -20,7 +20,7 @@ use aspen_kv::Intercepted;
 use aspen_logs::forget_names;
 use aspen_mesh_secret::forget_secrets;
 use aspen_part::{AnyStore, InvalidSetting, Ports, Site, Tables, TokenPolicy};
-use net_blobs::Blobs;
+use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
 use net_door::Doors;
 use net_host::Host;
@@ -170,7 +170,7 @@ impl Parts {
         let http = doors.open(door, settings.http.config()).await?;
         http::publish_address(&folder, http);
         metrics.register(machine::collector(settings.http.page(http, own)))?;
-        let host = host::start(&site, &node, &folder, &clients).await?;
+        let host = host::start(&site, &node, &clients, settings.blob_cache_bytes).await?;
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
         let own_services = server.services(Origin::Process);
@@ -361,6 +361,9 @@ fn site(
         store: AnyStore::new(node.store()),
         guarded_store: crate::protected::guard(node.store()),
         blobs: Blobs::through(mesh, mesh.node_id()),
+        blob_key: settings
+            .encrypts_blobs
+            .then(|| BlobKey::pending("it is looking for the seal key")),
         room: node.room().clone(),
         pool,
         ports: Ports {

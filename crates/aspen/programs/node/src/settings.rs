@@ -63,6 +63,14 @@ pub(crate) struct NodeArguments {
     /// not mounted.
     #[arg(long, env = "ASPEN_EXISTING", num_args = 0..=1, default_missing_value = "true")]
     existing: Option<bool>,
+    /// Encrypt the files that this node stores, with a key that derives from the cluster's seal key (see
+    /// --seal-key-file). The node then needs this flag at each start
+    #[arg(long, env = "ASPEN_ENCRYPT_BLOBS", num_args = 0..=1, default_missing_value = "true")]
+    encrypt_blobs: Option<bool>,
+    /// MiB of disk for the parts of files that this node has read from others; 0 for none [default: 1024, or a
+    /// twentieth of a smaller disk]
+    #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
+    blob_cache_mib: Option<u32>,
     /// The secret that all nodes share [default: random, stored in the data folder]
     #[arg(long, env = "ASPEN_COOKIE", hide_env_values = true)]
     cookie: Option<String>,
@@ -202,6 +210,8 @@ pub(crate) struct Settings {
     /// Where the group of the node's user finds the ticket.
     pub(crate) client_dir: Option<PathBuf>,
     pub(crate) is_existing: bool,
+    pub(crate) encrypts_blobs: bool,
+    pub(crate) blob_cache_bytes: Option<u64>,
     pub(crate) cookie: Option<String>,
     pub(crate) bind: SocketAddr,
     pub(crate) maps_port: bool,
@@ -279,6 +289,8 @@ impl Settings {
             data_dir: all.data_dir.ok_or(SettingsError::NoDataDir)?,
             client_dir: all.client_dir,
             is_existing: all.existing.unwrap_or(false),
+            blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
+            encrypts_blobs: all.encrypt_blobs.unwrap_or(false),
             cookie: all.cookie,
             bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
             maps_port: all.map_port.unwrap_or_default(),

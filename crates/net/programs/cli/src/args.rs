@@ -25,7 +25,7 @@ use net_console::Shell;
 use net_node::SubnetPath;
 use net_types::EXIT_CODES;
 
-pub(crate) use self::blobs::{BlobCommand, OverflowCommand};
+pub(crate) use self::blobs::BlobCommand;
 pub(crate) use self::db::{ChainCommand, DbCommand, MemoryCommand, TaskCommand};
 pub(crate) use self::logs::LogCommand;
 pub(crate) use self::offers::{Admit, AggregatorCommand, CapCommand};
@@ -437,9 +437,14 @@ pub(crate) struct Start {
     /// Space that blobs may use, such as 100GB [default: all of the disk, except for a reserve]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     pub(crate) blob_space: Option<u64>,
-    /// Move blobs to other nodes with this flag while 85 % of that space is used, until it is 70 %
-    #[arg(long)]
-    pub(crate) blob_overflow: bool,
+    /// Space for the parts of blobs that this node has read from others; 0 for none [default: 1GiB, or a
+    /// twentieth of a smaller space]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    pub(crate) blob_cache: Option<u64>,
+    /// Encrypt blobs on disk with the key in this file, which is created if it is missing. Keep it outside of
+    /// the data folder, and keep a copy. The node then needs it at each start
+    #[arg(long, value_name = "FILE")]
+    pub(crate) blob_key_file: Option<PathBuf>,
     /// Do not relay packets between other nodes
     #[arg(long)]
     pub(crate) no_relay: bool,

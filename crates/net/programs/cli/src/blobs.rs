@@ -1,20 +1,11 @@
-//! `blob`: the shared commands, and one about nodes that move blobs away.
+//! `blob`: the shared commands, and one that only a mesh needs.
 
 use net_commands::Mesh;
-use net_commands::blobs::{run as run_shared, usage};
+use net_commands::blobs::run as run_shared;
 
-use crate::args::{BlobCommand, OverflowCommand};
+use crate::args::BlobCommand;
 use crate::failure::Failure;
-use crate::print::{Column, Printer};
-
-const OVERFLOW_COLUMNS: &[Column] = &[
-    ("NODE", "node"),
-    ("OVERFLOWS", "overflows"),
-    ("PRESSURE", "pressure"),
-    ("MOVED BLOBS", "moved_blobs"),
-    ("MOVED BYTES", "moved_bytes"),
-    ("FAULT", "fault"),
-];
+use crate::print::Printer;
 
 pub(crate) async fn run(
     mesh: &Mesh,
@@ -23,8 +14,6 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command {
         BlobCommand::Shared(command) => run_shared(mesh, command, printer).await,
-        BlobCommand::Overflow(OverflowCommand::Status) => {
-            usage(&mesh.blobs, OVERFLOW_COLUMNS, printer).await
-        }
+        BlobCommand::Forget { gone } => Ok(mesh.blobs.forget_node(*gone).await?),
     }
 }

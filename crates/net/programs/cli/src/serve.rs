@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::num::NonZeroU16;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use net_blobs::BlobKey;
 use net_commands::stop_signals;
 use net_detect::LocationNames;
 use net_host::questions::{self, Query};
@@ -44,7 +46,8 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     let maps_port = options.map_port || paths.maps_port;
     let ports = maps_port.then(|| PortMap::keep(&node, paths.port_file()));
     let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
-    let mut host = Host::start(&node, &folder, stored(paths, options)).await?;
+    let key = options.blob_key_file.as_deref().map(|file| blob_key(file, &folder)).transpose()?;
+    let mut host = Host::start(&node, &folder, stored(paths, options, key)).await?;
     host.show(&node, |_| true)?;
     let host = Arc::new(host);
     let metrics = match &options.metrics {
@@ -85,19 +88,40 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     stopped
 }
 
+/// The key in a file outside of the data folder, whose copies would else have the key beside the blobs.
+fn blob_key(file: &Path, folder: &Path) -> Result<BlobKey, Failure> {
+    if real_path(file).starts_with(real_path(folder)) {
+        let text = format!(
+            "the key file {} is inside the data folder. Name a file outside of it, so that no copy of the data \
+             has the key",
+            file.display()
+        );
+        return Err(Failure::new(Exit::Usage, text));
+    }
+    Ok(BlobKey::from_file(file, &folder.join("blobs"))?)
+}
+
 /// How the node stores and runs things.
-fn stored(paths: &Paths, options: &Start) -> HostOptions {
+fn stored(paths: &Paths, options: &Start, key: Option<BlobKey>) -> HostOptions {
     let replace_after = options.replace_after;
     HostOptions {
         logs: net_redex::StorageOptions { replace_after, ..net_redex::StorageOptions::default() },
         blobs: net_blobs::StorageOptions {
             capacity_bytes: options.blob_space,
-            overflows: options.blob_overflow,
+            cache_bytes: options.blob_cache,
+            key,
             ..net_blobs::StorageOptions::default()
         },
         secret: Some(paths.secret_file().to_owned()),
         ..HostOptions::default()
     }
+}
+
+/// A path without links, as far as it exists.
+fn real_path(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolve = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
+    path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone())
 }
 
 /// Dials the peers of the node's last run but those that it is to join: it may be at another port, where they

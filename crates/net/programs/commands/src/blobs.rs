@@ -1,8 +1,10 @@
 //! `blob` and `transfer`: files and folders that nodes store.
 
 mod args;
+mod policy;
 mod scrub;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{stdin, stdout};
 use std::path::Path;
@@ -18,7 +20,7 @@ use crate::input::unreadable;
 use crate::mesh::while_unreachable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
-pub use args::{BlobCommand, PutBlob, TransferCommand};
+pub use args::{BlobCommand, PolicyOptions, PutBlob, TransferCommand};
 
 const COLUMNS: &[Column] = &[
     ("HASH", "hash"),
@@ -27,16 +29,22 @@ const COLUMNS: &[Column] = &[
     ("NAMES", "names"),
     ("STORED ON", "nodes"),
 ];
+/// Columns that appear if some blob has a value for them.
+const RARE_COLUMNS: &[Column] =
+    &[("ERASURE", "erasure"), ("DAMAGED ON", "damaged_on"), ("TEAM", "team"), ("FAULT", "fault")];
 const COLLECTED_COLUMNS: &[Column] =
     &[("NODE", "node"), ("PIECES", "pieces"), ("BYTES", "bytes"), ("FAULT", "fault")];
 const USAGE_COLUMNS: &[Column] = &[
     ("NODE", "node"),
+    ("ZONE", "zone"),
     ("BLOBS", "blobs"),
     ("BYTES", "bytes"),
     ("DISK FREE", "free_bytes"),
-    ("DISK", "disk_bytes"),
     ("PRESSURE", "pressure"),
+    ("MISSING COPIES", "missing_copies"),
     ("DAMAGED", "damaged_blobs"),
+    ("CACHE", "cache_bytes"),
+    ("MOVING", "moving_blobs"),
     ("LAST SCRUB", "last_scrub"),
     ("FAULT", "fault"),
 ];
@@ -76,7 +84,8 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
         BlobCommand::Show { hash } => {
             let found = blobs.info(*hash).await?.ok_or(BlobError::NotFound(*hash))?;
             let mut blob = row(&found);
-            blob["wanted_nodes"] = json!(found.names.values().max());
+            let shards = found.shards.first().map(|(_, shard)| shard.code.total());
+            blob["wanted_nodes"] = json!(shards.or(found.names.values().copied().max()));
             printer.record(&blob)
         }
         BlobCommand::Pin { hash, name, replicas } => {
@@ -108,12 +117,14 @@ pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Resul
             printer.table(&rows.collect(), COLLECTED_COLUMNS)
         }
         BlobCommand::Scrub { wait } => scrub::run(&blobs, &progress, *wait, printer).await,
-        BlobCommand::Status => usage(&blobs, USAGE_COLUMNS, printer).await,
+        BlobCommand::Policy(options) => policy::run(&blobs, options, printer).await,
+        BlobCommand::Status => status(&blobs, printer).await,
     }
 }
 
-/// Prints what each node stores. The columns say which part of it people see.
-pub async fn usage(blobs: &Blobs, columns: &[Column], printer: &Printer) -> Result<(), Failure> {
+/// Prints what each node stores.
+async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
+    let locations = blobs.locations().await?;
     let rows = blobs.usage().await?.into_iter().map(|(node, answer)| match answer {
         Ok(usage) => json!({
             "node": node.to_string(),
@@ -122,16 +133,26 @@ pub async fn usage(blobs: &Blobs, columns: &[Column], printer: &Printer) -> Resu
             "free_bytes": usage.free_bytes,
             "disk_bytes": usage.disk_bytes,
             "pressure": usage.pressure.name(),
-            "overflows": usage.overflows,
+            "missing_copies": usage.missing_copies,
+            "cache_bytes": usage.cache_bytes,
+            "moving_blobs": usage.moving_blobs,
             "moved_blobs": usage.moved_blobs,
             "moved_bytes": usage.moved_bytes,
             "damaged_blobs": usage.damaged_blobs,
             "last_scrub": scrub::summary(&usage),
             "scrub": usage.scrub,
+            "is_encrypted": usage.is_encrypted,
+            "unencrypted_bytes": usage.unencrypted_bytes,
         }),
         Err(error) => fault(node, &error),
     });
-    printer.table(&rows.collect(), columns)
+    let locate = |mut row: Value| {
+        let found = locations.iter().find(|(node, _)| row["node"] == node.to_string());
+        row["zone"] = json!(found.and_then(|(_, location)| location.zone.as_ref()));
+        row["machine"] = json!(found.and_then(|(_, location)| location.machine.as_ref()));
+        row
+    };
+    printer.table(&rows.map(locate).collect(), USAGE_COLUMNS)
 }
 
 fn fault(node: NodeId, error: &BlobError) -> Value {
@@ -193,6 +214,15 @@ fn row(blob: &BlobInfo) -> Value {
         row["damaged_on"] =
             json!(names(&blob.damaged.iter().copied().map(NodeId).collect::<Vec<_>>()));
     }
+    if let Some((_, shard)) = blob.shards.first() {
+        row["erasure"] = json!(shard.code.to_string());
+        let numbered =
+            blob.shards.iter().map(|(node, it)| format!("{}:{}", it.index, NodeId(*node)));
+        row["shards"] = json!(numbered.collect::<BTreeSet<_>>());
+    }
+    if !blob.is_readable_from(|_| true) {
+        row["fault"] = json!("the nodes that answer have too little of it");
+    }
     if let Some(team) = &blob.team {
         row["team"] = json!(team);
     }
@@ -201,11 +231,10 @@ fn row(blob: &BlobInfo) -> Value {
 
 async fn ls(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
     let (found, silent) = blobs.list().await?;
-    let team = found.iter().any(|blob| blob.team.is_some()).then_some(("TEAM", "team"));
-    let damaged =
-        found.iter().any(|blob| !blob.damaged.is_empty()).then_some(("DAMAGED ON", "damaged_on"));
-    let columns: Vec<Column> = COLUMNS.iter().copied().chain(damaged).chain(team).collect();
-    printer.table(&found.iter().map(row).collect(), &columns)?;
+    let rows: Vec<Value> = found.iter().map(row).collect();
+    let used = RARE_COLUMNS.iter().filter(|(_, key)| rows.iter().any(|row| row.get(key).is_some()));
+    let columns: Vec<Column> = COLUMNS.iter().chain(used).copied().collect();
+    printer.table(&rows.into(), &columns)?;
     if silent.is_empty() {
         return Ok(());
     }

@@ -116,11 +116,12 @@ impl From<HostError> for Error {
     }
 }
 
-/// What this node stores. Programs may end soon, so that they get no logs of others.
+/// What this node stores. Programs may end soon, so that they get no logs or blobs of others.
 async fn store(mesh: &MeshNode, folder: &Path, secret: &Path) -> Result<Host, Error> {
     let logs = StorageOptions { is_steady: false, ..StorageOptions::default() };
     let secret = Some(secret.to_owned());
-    let options = HostOptions { logs, secret, ..HostOptions::default() };
+    let blobs = net_blobs::StorageOptions { is_steady: false, ..Default::default() };
+    let options = HostOptions { logs, blobs, secret, ..HostOptions::default() };
     let mut host = Host::open(mesh, folder, options).await?;
     host.show(mesh, |_| true)?;
     Ok(host)

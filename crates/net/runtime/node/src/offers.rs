@@ -7,13 +7,14 @@ use net_directory::caps::{CapabilitySet, Predicate};
 use net_directory::{DirectoryCounts, Group, Known, OfferError, State};
 use net_types::NodeId;
 
-use crate::{MeshNode, TokenChain};
+use crate::{Location, MeshNode, TokenChain};
 
 /// The groups that this node is a member of, and what proves it.
 pub(crate) type Memberships = BTreeMap<Group, Arc<TokenChain>>;
 
 fn machine(known: &Known) -> Option<String> {
-    known.offer.capabilities.values("software.hostname").next().map(str::to_owned)
+    let value = |key| known.offer.capabilities.values(key).next();
+    value("machine").or_else(|| value("software.hostname")).map(str::to_owned)
 }
 
 impl MeshNode {
@@ -67,6 +68,14 @@ impl MeshNode {
     pub fn machine_of(&self, node: NodeId) -> Option<String> {
         let core = self.shared.lock();
         machine(core.mesh.get(core.directory).get(node)?)
+    }
+
+    /// Where a node runs, if the mesh lists it: its tag `zone`, and its tag `machine` or else its host name.
+    pub fn location_of(&self, node: NodeId) -> Option<Location> {
+        let core = self.shared.lock();
+        let known = core.mesh.get(core.directory).get(node)?;
+        let zone = known.offer.capabilities.values("zone").next().map(str::to_owned);
+        Some(Location { zone, machine: machine(known) })
     }
 
     /// The names of the machines of all nodes that say them.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use fastcdc::v2020::{Error as CutError, StreamCDC};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use net_node::{MeshNode, NodeId, RpcError, Status};
+use net_node::{Location, MeshNode, NodeId, RpcError, Status};
 use net_types::Progress;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,11 +24,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::limits::{MAX_ASKED_PIECES, MAX_BLOB_NAME_BYTES, MAX_PIECE_BYTES};
 use crate::protocol::{
-    BLOBS, BlobResult, Collect, Get, HOLD, Keep, Listed, NodeResults, Put, Release, STORAGE, Step,
+    BLOBS, BlobResult, Collect, Get, HOLD, Keep, Listed, NodeResults, Put, Release, STORAGE,
+    SetPolicy, Step,
 };
 use crate::store::unix_ms;
 use crate::tree::{Builder, Node, Part};
-use crate::{BlobError, BlobHash, BlobInfo, Collected, Usage};
+use crate::{BlobError, BlobHash, BlobInfo, Collected, Policy, Usage};
 
 /// Least and usual bytes of a piece.
 const PIECE_BYTES: (usize, usize) = (256 << 10, 1 << 20);
@@ -404,9 +405,40 @@ impl Blobs {
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
+    /// The policies, by the prefixes of the names that they apply to.
+    pub async fn policies(&self) -> Result<BTreeMap<String, Policy>, BlobError> {
+        self.ask("policies", &()).await
+    }
+
+    /// Sets or removes the policy of the names with a prefix. Fails if the nodes are too few for its code.
+    /// Returns the nodes that do not answer: they hear of it when they return.
+    pub async fn set_policy(
+        &self,
+        prefix: &str,
+        policy: Option<Policy>,
+    ) -> Result<Vec<NodeId>, BlobError> {
+        let request = SetPolicy { prefix: prefix.to_owned(), policy };
+        let silent: Vec<u64> = self.ask("set-policy", &request).await?;
+        Ok(silent.into_iter().map(NodeId).collect())
+    }
+
+    /// Has the nodes of a mesh forget a node that is gone for good, so that uploads no longer count it.
+    pub async fn forget_node(&self, node: NodeId) -> Result<(), BlobError> {
+        self.ask("forget-all", &node.0).await
+    }
+
+    /// Where each node that stores blobs runs: its zone and its machine.
+    pub async fn locations(&self) -> Result<BTreeMap<NodeId, Location>, BlobError> {
+        let all: Vec<(u64, Option<String>, Option<String>)> = self.ask("locations", &()).await?;
+        Ok(all
+            .into_iter()
+            .map(|(node, zone, machine)| (NodeId(node), Location { zone, machine }))
+            .collect())
+    }
+
     /// A piece of a blob, whose hash is right.
     pub(crate) async fn piece(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<(Bytes, bool)> {
-        let get = Get { blob, piece, is_routed: true };
+        let get = Get { blob, piece, is_routed: true, shard: None };
         let bytes: Option<Bytes> = self.ask("get", &get).await?;
         let bytes = bytes.ok_or(BlobError::NotFound(blob))?;
         let is_node = piece.kind_of(&bytes).ok_or(BlobError::Malformed(blob))?;

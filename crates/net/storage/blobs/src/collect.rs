@@ -21,6 +21,9 @@ impl Store {
     /// Removes pieces that no kept blob needs. Uploads continue meanwhile.
     pub(crate) fn collect(&self, collect: Collect, now_ms: u64) -> BlobResult<Collected> {
         let _alone = lock_for_disk(&self.collecting);
+        if !collect.is_dry {
+            self.cache.expire(now_ms.saturating_sub(collect.age_ms));
+        }
         self.checked(self.segments.make_room())?;
         let recording = self.turn.write().unwrap_or_else(PoisonError::into_inner);
         self.pieces.set_collecting(true);
@@ -37,12 +40,12 @@ impl Store {
         swept
     }
 
-    /// The pieces of all kept blobs that have a tree. Other blobs need no memory: their piece has the hash of
-    /// their record. Also forgets records that were released long ago.
+    /// The pieces of all kept blobs that have a tree or a shard. Other blobs need no memory: their piece has
+    /// the hash of their record. Also forgets records that were released long ago.
     fn mark(&self, collect: Collect, now_ms: u64) -> BlobResult<HashSet<BlobHash>> {
         let (mut marked, mut damaged) = (HashSet::new(), None);
         self.for_each_record(|record| {
-            if record.wanted() > 0 && !record.is_data {
+            if record.wanted() > 0 && (!record.is_data || record.shard.is_some()) {
                 let missing = self.walk(&record, &mut |hash| {
                     marked.insert(*hash);
                     Ok(true)
@@ -68,7 +71,8 @@ impl Store {
     fn sweep(&self, marked: &HashSet<BlobHash>, collect: Collect) -> BlobResult<Collected> {
         let limit = self.uploads.collectable_until(Duration::from_millis(collect.age_ms));
         let is_kept = |hash: &BlobHash| -> io::Result<bool> {
-            Ok(marked.contains(hash) || self.load(hash)?.is_some_and(|record| record.wanted() > 0))
+            let is_whole = |record: Record| record.wanted() > 0 && record.shard.is_none();
+            Ok(marked.contains(hash) || self.load(hash)?.is_some_and(is_whole))
         };
         let mut collected = Collected::default();
         let mut count = |Swept { bytes, share }| {

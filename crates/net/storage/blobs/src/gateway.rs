@@ -6,19 +6,22 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use net_node::NodeId;
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
+use crate::layout::check_fit;
 use crate::limits::MAX_BLOB_REPLICAS;
 use crate::peers::Peers;
-use crate::protocol::{BlobResult, Get, Keep, Listed, NodeResults, PAGE, Release};
+use crate::protocol::{BlobResult, Get, Keep, Listed, NodeResults, PAGE, Release, SetPolicy};
 use crate::record::{Name, Record};
+use crate::roster::absence;
 use crate::shares::Charge;
 use crate::store::unix_ms;
 use crate::tree::{Node, NodeKind};
-use crate::{Access, BlobError, BlobHash, BlobInfo};
+use crate::{Access, BlobError, BlobHash, BlobInfo, Policy, Shard, Usage};
 
 /// Replicas of a blob whose owner does not say.
-const USUAL_REPLICAS: usize = 3;
+pub(crate) const USUAL_REPLICAS: usize = 3;
 
 /// Time after which a name may have been released again, since nothing referred to the blob yet.
 const FRESH: Duration = Duration::from_secs(60);
@@ -55,7 +58,7 @@ async fn keep_once(
     if let Some(charge) = team.clone().map(Charge::copy) {
         peers.store.run(move |store| store.check_share(&charge)).await?;
     }
-    let get = Get { blob, piece: blob, is_routed: true };
+    let get = Get { blob, piece: blob, is_routed: true, shard: None };
     let root = peers.get(get).await?.ok_or(BlobError::NotFound(blob))?;
     let (mut bytes, mut is_folder) = (root.len() as u64, false);
     let is_node = blob.kind_of(&root) == Some(true);
@@ -75,12 +78,11 @@ async fn keep_once(
     let changed_ms = unix_ms().max(newest.map_or(0, |newest| newest.changed_ms.saturating_add(1)));
     let state = Name { replicas: wanted.max(least), changed_ms };
     let names = BTreeMap::from([(name.clone(), state)]);
-    let record =
-        Record { hash: blob, bytes, is_folder, is_data: false, names, team, is_damaged: false };
+    let record = Record { is_folder, team, ..Record::new(blob, bytes, names) };
     let spread = async {
         peers.settle().await;
-        peers.find_nodes(&blob, replicas).await;
-        peers.spread(&record, vec![peers.own()], copied).await
+        peers.find_nodes(replicas).await;
+        peers.spread(&record, copied).await
     };
     let is_small =
         !is_node && peers.store.run(move |store| store.checked(store.pieces.has(&blob))).await?;
@@ -96,6 +98,12 @@ async fn keep_once(
     };
     let need = if replicas > 0 { replicas } else { majority(peers, &record) };
     if need > held.len() {
+        let fault = fault.or_else(|| peers.absent().first().copied().map(absence)).or_else(|| {
+            let silent = peers.nodes().into_iter().find(|node| peers.is_away(*node))?;
+            Some(BlobError::Unreachable(format!(
+                "node {silent} does not answer. Start it, and try again"
+            )))
+        });
         let why = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
         return Err(BlobError::TooFewReplicas { have: held.len(), need, why });
     }
@@ -106,7 +114,7 @@ async fn keep_once(
 fn majority(peers: &Peers, record: &Record) -> usize {
     let conditions = peers.reconciler.conditions();
     let takes_copies = |node: &NodeId| *node == peers.own() || conditions.takes_work(*node);
-    let nodes = peers.nodes(&record.hash).into_iter().filter(takes_copies).count();
+    let nodes = peers.nodes().into_iter().chain(peers.absent()).filter(takes_copies).count();
     record.wanted().min(nodes) / 2 + 1
 }
 
@@ -149,6 +157,52 @@ pub(crate) async fn release(
     Ok(peers.ask_all("release", &release).await)
 }
 
+/// What each node stores.
+pub(crate) async fn usage(peers: &Peers) -> NodeResults<Usage> {
+    let mut answers = peers.ask_all("usage", &()).await;
+    answers.extend(peers.absent().into_iter().map(|node| (node.0, Err(absence(node)))));
+    answers
+}
+
+/// The policies of all nodes that answer.
+pub(crate) async fn policies(peers: &Peers) -> BTreeMap<String, Policy> {
+    peers.settle().await;
+    peers.survey().await;
+    peers.store.policies().live().map(|(prefix, policy)| (prefix.to_owned(), policy)).collect()
+}
+
+/// Changes a policy on all nodes. Returns those that do not answer.
+pub(crate) async fn set_policy(peers: &Peers, request: SetPolicy) -> BlobResult<Vec<u64>> {
+    let SetPolicy { prefix, policy } = request;
+    policies(peers).await;
+    if let Some(Policy { erasure, .. }) = policy {
+        erasure.check()?;
+        check_fit(erasure, &peers.topology())?;
+    }
+    let set = move |all: &mut crate::policy::Policies| all.set(&prefix, policy, unix_ms());
+    let all = peers.store.run(move |store| store.change_policies(set)).await?;
+    let answers: NodeResults<IgnoredAny> = peers.ask_all("merge-policies", &all).await;
+    let silent = answers.into_iter().filter(|(_, answer)| answer.is_err()).map(|(node, _)| node);
+    Ok(silent.chain(peers.absent().into_iter().map(|node| node.0)).collect())
+}
+
+/// Has all nodes forget a node that is gone for good.
+pub(crate) async fn forget_node(peers: &Peers, node: NodeId) -> BlobResult<()> {
+    let refusal = if peers.has_members() {
+        "a cluster counts its members; remove the member from the cluster instead".to_owned()
+    } else if peers.nodes().contains(&node) {
+        format!("the mesh still lists node {node}. Stop the node, and try again in a minute")
+    } else {
+        let answers: NodeResults<bool> = peers.ask_all("forget", &node.0).await;
+        let known = answers.into_iter().map(|(_, answer)| answer);
+        if known.collect::<BlobResult<Vec<bool>>>()?.contains(&true) {
+            return Ok(());
+        }
+        format!("no node remembers node {node}; \"blob status\" lists the nodes")
+    };
+    Err(BlobError::Invalid(refusal))
+}
+
 /// Blobs that any node keeps, by hash.
 pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<Listed> {
     peers.settle().await;
@@ -164,6 +218,11 @@ pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<L
             next = Some(next.map_or(last.hash, |next| next.min(last.hash)));
         }
         records.extend(page.into_iter().map(|record| (node, record)));
+    }
+    // Where most nodes are left, they have replaced the copies of the others.
+    let absent = peers.absent();
+    if absent.len() >= peers.nodes().len() {
+        silent.extend(absent.iter().map(|node| node.0));
     }
     let mut blobs = merged(records);
     blobs.retain(|blob| next.is_none_or(|next| blob.hash <= next));
@@ -182,7 +241,7 @@ pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> Option<BlobInfo> {
 
 /// Kept blobs by hash, from the records of all nodes.
 fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
-    let mut found = BTreeMap::<BlobHash, (Record, Vec<(u64, bool)>)>::new();
+    let mut found = BTreeMap::<BlobHash, (Record, Vec<(u64, bool, Option<Shard>)>)>::new();
     for (node, record) in records {
         let (known, nodes) =
             found.entry(record.hash).or_insert_with(|| (record.clone(), Vec::new()));
@@ -191,26 +250,27 @@ fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
             if nodes.is_empty() {
                 known.team = record.team;
             }
-            nodes.push((node, record.is_damaged));
+            nodes.push((node, record.is_damaged, record.shard));
         }
     }
     let kept = found.into_values().filter(|(record, _)| record.wanted() > 0);
-    let info = |(record, mut nodes): (Record, Vec<(u64, bool)>)| {
+    let info = |(record, mut nodes): (Record, Vec<(u64, bool, Option<Shard>)>)| {
         nodes.sort_unstable();
         let with = |state| {
             nodes
                 .iter()
-                .filter(|(_, is_damaged)| *is_damaged == state)
-                .map(|(node, _)| *node)
+                .filter(|(_, is_damaged, _)| *is_damaged == state)
+                .map(|(node, ..)| *node)
                 .collect()
         };
+        let shards = nodes.iter().filter_map(|(node, _, shard)| Some((*node, (*shard)?))).collect();
         let (nodes, damaged) = (with(false), with(true));
         let names = record.names.into_iter().filter(|(_, name)| name.replicas > 0);
         let (names, named_ms) = names
             .map(|(name, state)| ((name.clone(), state.replicas), (name, state.changed_ms)))
             .unzip();
         let Record { hash, bytes, is_folder, team, .. } = record;
-        BlobInfo { hash, bytes, is_folder, names, nodes, damaged, named_ms, team }
+        BlobInfo { hash, bytes, is_folder, names, nodes, shards, damaged, named_ms, team }
     };
     kept.map(info).collect()
 }

@@ -1,13 +1,14 @@
 //! Finds the placement groups whose blobs need a look, so that a quiet node does no work for each blob.
 //!
-//! Each node has a digest of its records in each group. A group needs no look if all nodes that answer have the
-//! same digest, or if no digest has changed since a look found nothing to do. Digests need not be equal, since
-//! blobs of one group may have different holders and numbers of copies.
+//! Each node has a digest of its records in each group. A group needs no look if nothing has changed since a
+//! look found nothing to do. Digests need not be equal, since blobs of one group may have different holders and
+//! numbers of copies. Where each node is to have each blob, equal digests are enough.
 
 use std::collections::BTreeMap;
 
 use net_node::NodeId;
-use xxhash_rust::xxh3::Xxh3;
+use net_placement::Topology;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::totals::Totals;
 
@@ -23,15 +24,56 @@ pub(crate) fn fingerprint(numbers: impl IntoIterator<Item = u64>) -> u64 {
     hasher.digest()
 }
 
-/// The result of a look at a group, the worst last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// One number for all that decides where copies belong.
+pub(crate) fn context(topology: &Topology) -> u64 {
+    fingerprint(topology.nodes.iter().flat_map(|(id, node)| {
+        let text = |text: &Option<String>| xxh3_64(text.as_deref().unwrap_or_default().as_bytes());
+        let (zone, machine) = (text(&node.location.zone), text(&node.location.machine));
+        [id.0, zone, machine, node.standing as u64, topology.welcomes(*id, 0).into()]
+    }))
+}
+
+/// The result of a look at a blob, the worst last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Finding {
     /// This node has nothing to do.
+    #[default]
     Settled,
-    /// Something could not be done.
+    /// Something could not be done, or is left to the mover.
     Failed,
     /// The next look decides.
     Pending,
+}
+
+/// The result of a look at a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    pub(crate) finding: Finding,
+    /// Copies and shards that are still missing.
+    pub(crate) missing: u64,
+    /// Blobs of which the nodes that answer have too few shards.
+    pub(crate) unreadable: u64,
+    /// When some blob is old enough for shards, Unix milliseconds.
+    pub(crate) wake_ms: Option<u64>,
+}
+
+impl Verdict {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.finding = self.finding.max(other.finding);
+        self.missing += other.missing;
+        self.unreadable += other.unreadable;
+        self.wake_ms = self.wake_ms.into_iter().chain(other.wake_ms).min();
+    }
+}
+
+/// The circumstances of a look.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Round {
+    /// Changes with the nodes and the policies.
+    pub(crate) context: u64,
+    /// Whether each node is to have each blob whole, and all nodes answer.
+    pub(crate) is_mirror: bool,
+    pub(crate) now_ms: u64,
 }
 
 /// A group that needs a look.
@@ -46,7 +88,7 @@ pub(crate) struct Due {
 #[derive(Clone, Copy)]
 struct Memory {
     fingerprint: u64,
-    finding: Finding,
+    verdict: Verdict,
     /// Looks since the group has had this finding.
     looks: u32,
 }
@@ -56,13 +98,12 @@ struct Memory {
 pub(crate) struct Groups(BTreeMap<u32, Memory>);
 
 impl Groups {
-    /// Begins a look. `others` has the digests of the nodes that answer, and `context` changes with the nodes
-    /// that take copies.
+    /// Begins a look. `others` has the digests of the nodes that answer.
     pub(crate) fn due(
         &mut self,
         own: &Totals,
         others: &BTreeMap<NodeId, Vec<u64>>,
-        context: u64,
+        Round { context, is_mirror, now_ms }: Round,
     ) -> Vec<Due> {
         let mut due = Vec::new();
         self.0.retain(|group, _| own.digests.contains_key(group));
@@ -70,7 +111,7 @@ impl Groups {
             let of = |digests: &Vec<u64>| digests.get(group as usize).copied().unwrap_or(0);
             // Nodes that have all noted damage may still have different sound pieces.
             let may_repair = own.damaged.contains_key(&group) && !others.is_empty();
-            if !may_repair && others.values().all(|digests| of(digests) == *digest) {
+            if is_mirror && !may_repair && others.values().all(|digests| of(digests) == *digest) {
                 self.0.remove(&group);
                 continue;
             }
@@ -81,8 +122,9 @@ impl Groups {
                 *known
             });
             let (is_due, is_overdue) = known.map_or((true, false), |known| {
-                let has_changed = known.fingerprint != fingerprint;
-                match known.finding {
+                let has_changed = known.fingerprint != fingerprint
+                    || known.verdict.wake_ms.is_some_and(|wake_ms| wake_ms <= now_ms);
+                match known.verdict.finding {
                     Finding::Settled => (has_changed, false),
                     Finding::Failed => (has_changed || known.looks >= RETRY_LOOKS, !has_changed),
                     Finding::Pending => (true, known.looks + 1 >= PATIENCE),
@@ -94,11 +136,18 @@ impl Groups {
     }
 
     /// Ends the look at a group.
-    pub(crate) fn note(&mut self, due: Due, finding: Finding) {
+    pub(crate) fn note(&mut self, due: Due, verdict: Verdict) {
         let waits =
-            |known: &&Memory| known.finding == Finding::Pending && finding == Finding::Pending;
+            |known: &&Memory| [known.verdict.finding, verdict.finding] == [Finding::Pending; 2];
         let looks = self.0.get(&due.group).filter(waits).map_or(0, |known| known.looks);
-        self.0.insert(due.group, Memory { fingerprint: due.fingerprint, finding, looks });
+        self.0.insert(due.group, Memory { fingerprint: due.fingerprint, verdict, looks });
+    }
+
+    /// The result of the last looks at all groups.
+    pub(crate) fn verdict(&self) -> Verdict {
+        let mut all = Verdict::default();
+        self.0.values().for_each(|known| all.add(known.verdict));
+        all
     }
 }
 
@@ -115,8 +164,10 @@ mod tests {
         let digests = [(0, own)].into_iter().filter(|_| own != 0).collect();
         let damaged = [(0, 1)].into_iter().filter(|_| own == DAMAGED).collect();
         let own = Totals { digests, damaged, ..Totals::default() };
-        let due = groups.due(&own, &others.collect(), 0).pop()?;
-        groups.note(due, finding);
+        let due = groups
+            .due(&own, &others.collect(), Round { is_mirror: true, ..Round::default() })
+            .pop()?;
+        groups.note(due, Verdict { finding, ..Verdict::default() });
         Some(due.is_overdue)
     }
 

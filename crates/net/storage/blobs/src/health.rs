@@ -1,6 +1,9 @@
 //! The metrics and the faults of a node's blobs. Neither waits for the disk.
 
+use std::sync::atomic::Ordering;
+
 use net_metrics::Families;
+use net_types::lock;
 use prometheus::core::Collector;
 
 use crate::BlobStorage;
@@ -35,6 +38,9 @@ impl Store {
         out.gauge("net_blobs", "Blobs that this node keeps.", blobs as f64);
         out.gauge("net_blob_bytes", "Bytes of the pieces on this node.", bytes as f64);
         out.gauge("net_blobs_damaged", "Blobs whose copy on this node is damaged.", damaged as f64);
+        let plain = self.segments.plain_bytes().unwrap_or(bytes) as f64;
+        out.gauge("net_blob_unencrypted_bytes", "Bytes of pieces that are not encrypted.", plain);
+        self.measure_placement(out);
         out.gauge("net_blob_scrub_running", "1 while a scrub runs.", f64::from(scrub.is_running));
         let help = "Blobs that the running or the last scrub has repaired.";
         out.gauge("net_blob_scrub_repaired", help, scrub.repaired as f64);
@@ -43,7 +49,29 @@ impl Store {
         out.gauge("net_blob_scrub_timestamp_seconds", help, ended);
     }
 
+    fn measure_placement(&self, out: &mut Families) {
+        if let Some(missing) = *lock(&self.missing_copies) {
+            let help = "Copies and shards that are missing of the blobs that this node repairs.";
+            out.gauge("net_blob_copies_missing", help, missing as f64);
+        }
+        let (moves, cache) = (&self.moves, &self.cache);
+        for (name, help, count) in [
+            (
+                "net_blob_moved_bytes_total",
+                "Bytes of the copies that this node has given up.",
+                &moves.bytes,
+            ),
+            ("net_blob_cache_hits_total", "Pieces that came from the cache.", &cache.hits),
+            ("net_blob_cache_misses_total", "Pieces that came from other nodes.", &cache.misses),
+        ] {
+            out.counter(name, help, count.load(Ordering::Relaxed));
+        }
+    }
+
     fn faults(&self) -> Vec<String> {
+        if let Err(error) = self.segments.key() {
+            return vec![error.to_string()];
+        }
         if self.segments.is_damaged() {
             return vec![
                 "the index of blobs is damaged; this node serves none until it has built it again"
@@ -54,6 +82,11 @@ impl Store {
         let text = format!(
             "{count} blobs are damaged on this node. \"blob scrub --wait\" repairs them, or lists those that are lost"
         );
-        (count > 0).then_some(text).into_iter().collect()
+        let unreadable = self.unreadable_blobs.load(Ordering::Relaxed);
+        let lost = format!(
+            "{unreadable} blobs cannot be read: the nodes that answer have too few of their shards. Start the \
+             other nodes; if all run, \"blob scrub --wait\" lists the lost blobs"
+        );
+        (count > 0).then_some(text).into_iter().chain((unreadable > 0).then_some(lost)).collect()
     }
 }

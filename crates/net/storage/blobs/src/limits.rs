@@ -45,6 +45,26 @@ pub const PLACEMENT_GROUPS: u32 = 4_096;
 pub const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Bytes that a scrub reads in a second unless an operator has started it: 10 TB in a week.
 pub const SCRUB_BYTES_PER_SECOND: u64 = 16 << 20;
+/// Bytes of older pieces that a node encrypts in a second: 1 TB in about five hours.
+pub const ENCRYPTION_BYTES_PER_SECOND: u64 = 64 << 20;
+/// Bytes that a node moves in a second, unless copies are missing: 1.4 TB a day.
+pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
+/// Bytes of the cache of pieces by default, or a twentieth of a smaller disk.
+pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
+/// Blobs whose reads a node counts; 80 bytes of memory each.
+pub const MAX_READ_BLOBS: usize = 16_384;
+/// Data shards of an erasure code. A reader asks so many nodes for each piece.
+pub const MAX_DATA_SHARDS: u32 = 16;
+/// Parity shards of an erasure code. Each needs a further machine.
+pub const MAX_PARITY_SHARDS: u32 = 8;
+/// Smaller blobs keep whole copies, since each shard costs a record and a request.
+pub const LEAST_ERASURE_BYTES: u64 = 64 << 10;
+/// Policies. Each node has them in one entry, with as many removed ones; up to 400 bytes each.
+pub const MAX_BLOB_POLICIES: usize = 256;
+/// Other nodes that a node of a mesh remembers, in one entry; 100 bytes each.
+pub const MAX_REMEMBERED_NODES: usize = 1_024;
+/// Hours of its own running time for which it remembers a node that is gone: a week.
+pub const NODE_MEMORY_HOURS: u32 = 7 * 24;
 
 const _: () = assert!(2 * MAX_PIECE_BYTES as u64 <= MAX_SEGMENT_BYTES);
 const _: () = assert!(2 * MAX_PIECE_BYTES < MAX_UNARY_BODY_BYTES);

@@ -1,52 +1,37 @@
-//! The nodes that store blobs, as one of them sees the others: who has a blob, who is to have it, and getting
-//! pieces.
-//!
-//! Invariants: wrong bytes from another node are never used; a node that does not answer, or that sends wrong
-//! bytes, is replaced by the next one that has the blob.
+//! The nodes that store blobs, as one of them sees the others: who they are, and who answers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::stream::{FuturesUnordered, iter};
-use futures_util::{StreamExt, TryStreamExt};
-use net_node::{MeshNode, NodeId, sort_by_rank};
+use futures_util::StreamExt;
+use futures_util::stream::iter;
+use net_node::{MeshNode, NodeId};
 use net_reconcile::Reconciler;
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-use crate::protocol::{BLOBS, BlobResult, Get, HOLD, NodeResults, STORAGE, Step, StoreCopy};
+use crate::copies::Leaving;
+use crate::fetch::Known;
+use crate::heat::Heat;
+use crate::protocol::{BLOBS, BlobResult, HOLD, NodeResults, STORAGE, Step, StoreCopy};
 use crate::record::Record;
-use crate::records::Kept;
+use crate::roster::Roster;
 use crate::shares::{Charge, on_behalf};
 use crate::store::Store;
-use crate::{Access, Admission, BlobError, BlobHash, Members, Pressure, Reserved, Teams};
+use crate::{Access, Admission, BlobError, Members, Reserved, StorageOptions, Teams};
 
-/// Time that others have for an answer once one node has the blob.
-const OTHERS_TIME: Duration = Duration::from_millis(50);
-/// Time that a node has for an answer, and for a piece.
+/// Time that a node has for an answer.
 pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
-const PIECE_TIME: Duration = Duration::from_secs(20);
 /// Time in which a node that copies a blob says something.
 const STEP_TIME: Duration = Duration::from_secs(15);
-/// Time for which the holders of a blob are remembered.
-const KNOWN_TIME: Duration = Duration::from_secs(30);
-/// Blobs whose holders are remembered.
-const MAX_KNOWN: usize = 1_024;
 /// Time for which a node that did not answer gets no copies.
 const AWAY_TIME: Duration = Duration::from_secs(30);
-/// Copies for which also nodes are tried that did not answer lately.
-const SAFE_COPIES: usize = 2;
 /// Nodes that are asked at once.
 pub(crate) const ASKED: usize = 16;
-/// Pieces that are copied at once.
-const PARALLEL: usize = 4;
-/// Looks at a blob that finds ever more missing pieces, before the copy is given up.
-const MAX_LOOKS: usize = 1_024;
 /// Time after its start in which a node may not have heard of all others.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Time in which enough nodes that store blobs are to be found.
@@ -65,7 +50,7 @@ const OLDER: &str = "net.storage.blobs";
 
 /// This node's view of the other nodes that store blobs.
 pub(crate) struct Peers {
-    node: MeshNode,
+    pub(crate) node: MeshNode,
     pub(crate) store: Arc<Store>,
     admission: Admission,
     pub(crate) is_reserved: Reserved,
@@ -75,31 +60,43 @@ pub(crate) struct Peers {
     pub(crate) reconciler: Reconciler,
     started: Instant,
     away: Mutex<BTreeMap<NodeId, Absence>>,
-    /// Who had a blob, and when that was found.
-    known: Mutex<BTreeMap<BlobHash, (Instant, Vec<NodeId>)>>,
+    pub(crate) known: Mutex<Known>,
+    pub(crate) roster: Mutex<Roster>,
+    /// Held while the roster is written.
+    pub(crate) remembering: tokio::sync::Mutex<()>,
+    pub(crate) heat: Mutex<Heat>,
+    pub(crate) leaving: Leaving,
+    /// The placement groups that have work for the mover.
+    pub(crate) untidy: Mutex<BTreeSet<u32>>,
+    /// All nodes and the present ones, when the missing copies were last counted.
+    pub(crate) counted_among: Mutex<(Vec<NodeId>, Vec<NodeId>)>,
 }
 
 impl Peers {
     pub(crate) fn new(
         node: &MeshNode,
-        store: Arc<Store>,
-        (admission, is_reserved, teams): (Admission, Reserved, Option<Teams>),
-        members: Option<Members>,
-        reconciler: Reconciler,
+        store: Store,
+        roster: Roster,
+        options: StorageOptions,
     ) -> Self {
-        let (node, started) = (node.clone(), Instant::now());
-        let (away, known) = (Mutex::default(), Mutex::default());
+        let StorageOptions { admission, is_reserved, teams, members, reconciler, .. } = options;
         Self {
-            node,
-            store,
+            node: node.clone(),
+            store: Arc::new(store),
             admission,
             is_reserved,
             teams,
             members,
             reconciler,
-            started,
-            away,
-            known,
+            started: Instant::now(),
+            away: Mutex::default(),
+            known: Mutex::default(),
+            roster: Mutex::new(roster),
+            remembering: tokio::sync::Mutex::default(),
+            heat: Mutex::default(),
+            leaving: Leaving::default(),
+            untidy: Mutex::default(),
+            counted_among: Mutex::default(),
         }
     }
 
@@ -124,8 +121,18 @@ impl Peers {
         self.node.node_id()
     }
 
-    /// Nodes that store blobs, in the order in which they are to have this one.
-    pub(crate) fn nodes(&self, blob: &BlobHash) -> Vec<NodeId> {
+    /// The share that a copy of a blob counts for.
+    pub(crate) fn charge_for(&self, record: &Record) -> Option<Charge> {
+        self.teams.as_ref().and(record.team.clone()).map(Charge::copy)
+    }
+
+    /// Whether the nodes are the members of a cluster.
+    pub(crate) fn has_members(&self) -> bool {
+        self.members.is_some()
+    }
+
+    /// Nodes that store blobs, by their ids.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
         let mut nodes = match &self.members {
             Some(members) => members(),
             None => self.node.providers(&format!("{STORAGE}.{HOLD}")).to_vec(),
@@ -136,7 +143,7 @@ impl Peers {
         if !nodes.contains(&self.own()) {
             nodes.push(self.own());
         }
-        sort_by_rank(&mut nodes, &blob.0);
+        nodes.sort_unstable();
         nodes
     }
 
@@ -147,8 +154,20 @@ impl Peers {
         }
     }
 
-    pub(crate) fn others(&self, blob: &BlobHash) -> Vec<NodeId> {
-        self.nodes(blob).into_iter().filter(|node| *node != self.own()).collect()
+    /// The nodes that answer soon, this one included.
+    pub(crate) fn present(&self) -> Vec<NodeId> {
+        self.nodes().into_iter().filter(|node| !self.is_away(*node)).collect()
+    }
+
+    /// Nodes that did not answer lately and may take a copy. Those without a session are left out, since they
+    /// would have to be dialled for each blob again.
+    pub(crate) fn doubtful(&self) -> Vec<NodeId> {
+        let (conditions, mesh) = (self.reconciler.conditions(), &self.node);
+        let away = self.nodes().into_iter().filter(|node| self.is_away(*node));
+        away.filter(|it| {
+            conditions.takes_work(*it) && mesh.has_session(*it) && !mesh.is_silent(*it)
+        })
+        .collect()
     }
 
     pub(crate) async fn ask<Q: Serialize, A: DeserializeOwned>(
@@ -181,7 +200,7 @@ impl Peers {
     }
 
     /// Whether a node does not answer now. One that ended is back as soon as it is heard.
-    fn is_away(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_away(&self, peer: NodeId) -> bool {
         let absence = lock(&self.away).get(&peer).copied();
         let absence = absence.filter(|absence| absence.since.elapsed() < AWAY_TIME);
         self.node.is_silent(peer)
@@ -201,9 +220,7 @@ impl Peers {
         method: &str,
         request: &Q,
     ) -> NodeResults<A> {
-        let mut nodes = self.nodes(&BlobHash([0; 32]));
-        nodes.retain(|node| !self.is_away(*node));
-        self.ask_each(nodes, method, request).await
+        self.ask_each(self.present(), method, request).await
     }
 
     pub(crate) async fn ask_each<Q: Serialize, A: DeserializeOwned>(
@@ -224,152 +241,16 @@ impl Peers {
         method: &str,
         request: &Q,
     ) -> NodeResults<A> {
-        self.ask_each(self.nodes(&BlobHash([0; 32])), method, request).await
+        self.ask_each(self.nodes(), method, request).await
     }
 
-    /// Asks all other nodes that store blobs.
-    pub(crate) async fn ask_others<Q: Serialize, A: DeserializeOwned>(
-        &self,
-        method: &str,
-        request: &Q,
-    ) -> NodeResults<A> {
-        self.ask_each(self.others(&BlobHash([0; 32])), method, request).await
-    }
-
-    /// Other nodes that have a blob.
-    async fn holders(&self, blob: BlobHash) -> BlobResult<Vec<NodeId>> {
-        if let Some((at, nodes)) = lock(&self.known).get(&blob)
-            && at.elapsed() < KNOWN_TIME
-            && !nodes.is_empty()
-        {
-            return Ok(nodes.clone());
-        }
-        self.settle().await;
-        let (mut found, mut silent, asked) = (Vec::new(), Vec::new(), &vec![blob]);
-        let ask = |node| async move { (node, self.ask(node, "have", asked, ANSWER_TIME).await) };
-        let mut answers = std::pin::pin!(iter(self.others(&blob)).map(ask).buffer_unordered(ASKED));
-        loop {
-            let next = match found.is_empty() {
-                true => answers.next().await,
-                // No reader waits for a silent node if another one has the blob.
-                false => timeout(OTHERS_TIME, answers.next()).await.unwrap_or_default(),
-            };
-            let Some((node, answer)) = next else { break };
-            match answer {
-                Ok(answer) if Vec::<bool>::eq(&answer, &[true]) => found.push(node),
-                Ok(_) => {}
-                Err(_) => silent.push(node.to_string()),
-            }
-        }
-        if found.is_empty() && !silent.is_empty() {
-            let silent = silent.join(", ");
-            let text = format!("no node that answers has the blob; these do not answer: {silent}");
-            return Err(BlobError::Unreachable(text));
-        }
-        if found.is_empty() {
-            return Err(BlobError::NotFound(blob));
-        }
-        self.note(blob, found.clone());
-        Ok(found)
-    }
-
-    fn note(&self, blob: BlobHash, nodes: Vec<NodeId>) {
-        let mut known = lock(&self.known);
-        if known.len() >= MAX_KNOWN && !known.contains_key(&blob) {
-            known.pop_first();
-        }
-        known.insert(blob, (Instant::now(), nodes));
-    }
-
-    fn doubt(&self, blob: BlobHash, holder: NodeId) {
-        if let Some((_, nodes)) = lock(&self.known).get_mut(&blob) {
-            nodes.retain(|node| *node != holder);
-        }
-    }
-
-    /// Gets a piece of a blob from another node that has it. Pieces come from several nodes in turn.
-    async fn fetch(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<Bytes> {
-        // The second round is for nodes that came back or got the blob meanwhile.
-        for _ in 0..2 {
-            let mut holders = self.holders(blob).await?;
-            let first = usize::from(piece.0[0]) % holders.len();
-            holders.rotate_left(first);
-            for holder in holders {
-                let get = Get { blob, piece, is_routed: false };
-                match self.ask::<_, Option<Bytes>>(holder, "get", &get, PIECE_TIME).await {
-                    Ok(Some(bytes)) if piece.kind_of(&bytes).is_some() => return Ok(bytes),
-                    Ok(Some(_)) => {
-                        tracing::warn!(target: "net::blobs", %holder, %piece, "a node sent wrong bytes");
-                    }
-                    Ok(None) => {}
-                    Err(error) => {
-                        tracing::info!(target: "net::blobs", %holder, %error, "another node is asked");
-                    }
-                }
-                self.doubt(blob, holder);
-            }
-        }
-        Err(BlobError::Incomplete(blob))
-    }
-
-    /// A piece of a blob, wherever it is.
-    pub(crate) async fn get(&self, get: Get) -> BlobResult<Option<Bytes>> {
-        if let Some(piece) = self.store.run(move |store| store.read(get)).await? {
-            return Ok(Some(piece.bytes));
-        }
-        if !get.is_routed {
-            return Ok(None);
-        }
-        match self.fetch(get.blob, get.piece).await {
-            // Its root is damaged on all its nodes.
-            Err(BlobError::NotFound(blob)) if crate::gateway::info(self, blob).await.is_some() => {
-                Err(BlobError::Incomplete(blob))
-            }
-            fetched => fetched.map(Some),
-        }
-    }
-
-    /// Copies what is missing here of a blob, and records it. Counts the bytes that were copied. Returns
-    /// whether the node did not keep the blob before.
-    pub(crate) async fn complete(&self, record: &Record, copied: &AtomicU64) -> BlobResult<bool> {
-        for _ in 0..MAX_LOOKS {
-            let to_keep = record.clone();
-            let missing = match self.store.run(move |store| store.keep(&to_keep)).await? {
-                Kept::Missing(missing) => missing,
-                kept => return Ok(kept == Kept::Now),
-            };
-            let copies = iter(missing).map(|piece| async move {
-                let bytes = self.fetch(record.hash, piece).await?;
-                let len = bytes.len() as u64;
-                let is_node = piece.kind_of(&bytes) == Some(true);
-                let charge = self.teams.as_ref().and(record.team.clone()).map(Charge::copy);
-                self.store.run(move |store| store.put(&bytes, is_node, charge.as_ref())).await?;
-                copied.fetch_add(len, Ordering::Relaxed);
-                Ok::<(), BlobError>(())
-            });
-            copies.buffer_unordered(PARALLEL).try_for_each(|()| std::future::ready(Ok(()))).await?;
-        }
-        Err(BlobError::Incomplete(record.hash))
-    }
-
-    /// Does what another node asked for with [`Peers::hold_at`].
-    pub(crate) async fn hold(&self, hold: StoreCopy, copied: &AtomicU64) -> BlobResult<Vec<u64>> {
-        let from = hold.from.into_iter().map(NodeId).filter(|node| *node != self.own());
-        self.note(hold.record.hash, from.collect());
-        if !hold.is_urgent && self.store.run(|store| store.pressure()).await? == Pressure::Full {
-            return Err(BlobError::DiskFull(self.own().to_string()));
-        }
-        let is_new = self.complete(&hold.record, copied).await?;
-        Ok(if is_new { vec![self.own().0] } else { Vec::new() })
-    }
-
-    /// Has another node store a copy, and returns whether it is a new one.
+    /// Has another node store a copy or a shard.
     pub(crate) async fn hold_at(
         &self,
         peer: NodeId,
         hold: &StoreCopy,
         copied: &AtomicU64,
-    ) -> BlobResult<bool> {
+    ) -> BlobResult<()> {
         let silent = || BlobError::Unreachable(format!("node {peer} does not answer"));
         let begun = Instant::now();
         let held = async {
@@ -379,7 +260,7 @@ impl Peers {
                 let step = timeout(STEP_TIME, steps.next()).await.ok().flatten();
                 match step.ok_or_else(silent)??? {
                     Step::Copied(bytes) => drop(copied.fetch_add(bytes, Ordering::Relaxed)),
-                    Step::Held(new) => return Ok(!new.is_empty()),
+                    Step::Held(_) => return Ok(()),
                 }
             }
         };
@@ -389,55 +270,9 @@ impl Peers {
     }
 
     /// Waits a moment for so many nodes that store blobs.
-    pub(crate) async fn find_nodes(&self, blob: &BlobHash, count: usize) {
-        let are_known = |_: &MeshNode| (self.nodes(blob).len() >= count).then_some(());
+    pub(crate) async fn find_nodes(&self, count: usize) {
+        let are_known = |_: &MeshNode| (self.nodes().len() >= count).then_some(());
         let _ = timeout(SEARCH_TIME, self.node.until(are_known)).await;
-    }
-
-    /// Has so many nodes store a blob, where some have it. Returns all that have it then, and why others do
-    /// not.
-    pub(crate) async fn spread(
-        &self,
-        record: &Record,
-        mut held: Vec<NodeId>,
-        copied: &AtomicU64,
-    ) -> (Vec<NodeId>, Option<BlobError>) {
-        let from: Vec<u64> = held.iter().map(|node| node.0).collect();
-        let conditions = self.reconciler.conditions();
-        let mut candidates = self.others(&record.hash);
-        candidates.retain(|node| {
-            !from.contains(&node.0) && !self.node.is_silent(*node) && conditions.takes_work(*node)
-        });
-        let (mut doubtful, candidates): (Vec<NodeId>, Vec<NodeId>) =
-            candidates.into_iter().partition(|node| self.is_away(*node));
-        // Others would have to be dialled, for each blob again.
-        doubtful.retain(|node| self.node.has_session(*node));
-        let hold = |is_urgent| StoreCopy { record: record.clone(), from: from.clone(), is_urgent };
-        let (usual, urgent) = (hold(false), hold(true));
-        let mut candidates: VecDeque<(NodeId, &StoreCopy)> =
-            candidates.into_iter().map(|node| (node, &usual)).collect();
-        let (mut copying, mut last) = (FuturesUnordered::new(), None);
-        loop {
-            while held.len() + copying.len() < record.wanted()
-                && let Some((node, hold)) = candidates.pop_front()
-            {
-                let copy = self.hold_at(node, hold, copied);
-                copying.push(async move { (node, hold.is_urgent, copy.await) });
-            }
-            match copying.next().await {
-                Some((node, _, Ok(_))) => held.push(node),
-                // One that is almost full is asked again once all others were.
-                Some((node, false, Err(BlobError::DiskFull(_)))) => {
-                    candidates.push_back((node, &urgent));
-                }
-                Some((_, _, Err(error))) => last = Some(error),
-                // A blob on one node is lost with its disk.
-                None if held.len() < record.wanted().min(SAFE_COPIES) && !doubtful.is_empty() => {
-                    candidates.extend(doubtful.drain(..).map(|node| (node, &usual)));
-                }
-                None => return (held, last),
-            }
-        }
     }
 }
 
@@ -471,8 +306,10 @@ mod tests {
         let (peers, peer) = (&storage.peers, second.node_id());
         // Each node hears of the other one at a time of its own.
         for own in [peers, &other.peers] {
-            own.node.until(|_| (own.nodes(&BlobHash([0; 32])).len() == 2).then_some(())).await;
+            own.node.until(|_| (own.nodes().len() == 2).then_some(())).await;
         }
+        // Their questions would end the absence.
+        [&storage, &other].iter().for_each(|storage| lock(&storage.tasks).clear());
         let silent = BlobError::Unreachable(String::new());
         peers.note_answer(peer, Instant::now(), Some(&silent));
         assert_eq!(other.blobs().usage().await.unwrap().len(), 2);

@@ -16,6 +16,7 @@ use net_wire::record;
 use net_wire::schema::Wire;
 
 use crate::BlobHash;
+use crate::erasure::is_shard;
 use crate::segments::{Entry, Segments};
 use crate::shares::ShareId;
 use crate::totals::{PIECE, key, split_key};
@@ -178,7 +179,11 @@ impl Pieces {
     pub(crate) fn get(&self, hash: &BlobHash) -> io::Result<Option<Piece>> {
         let key = key(PIECE, hash);
         let Some((entry, bytes)) = self.segments.read(&key)? else { return Ok(None) };
-        let checked = |bytes: Bytes| hash.kind_of(&bytes).map(|is_node| Piece { bytes, is_node });
+        let checked = |bytes: Bytes| {
+            let is_node =
+                hash.kind_of(&bytes).or_else(|| is_shard(hash, &bytes).then_some(false))?;
+            Some(Piece { bytes, is_node })
+        };
         let piece = bytes.and_then(checked);
         let is_damaged = piece.is_none();
         if self.state(hash)?.is_damaged == is_damaged {

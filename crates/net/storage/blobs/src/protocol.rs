@@ -10,8 +10,9 @@ use bytes::Bytes;
 use net_node::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::layout::{Holder, Layout, margin};
 use crate::record::Record;
-use crate::{BlobError, BlobHash, Pressure, ScrubStatus};
+use crate::{BlobError, BlobHash, Policy, Pressure, ScrubStatus, Shard};
 
 /// The service of nodes that store things for the mesh, by which others find them.
 pub(crate) const STORAGE: &str = "net.storage";
@@ -26,7 +27,7 @@ pub(crate) const PAGE: usize = 256;
 /// An answer.
 pub(crate) type BlobResult<T> = Result<T, BlobError>;
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -47,6 +48,41 @@ pub(crate) struct Get {
     pub(crate) piece: BlobHash,
     /// Whether the node is to get it from others if it does not have it.
     pub(crate) is_routed: bool,
+    /// The shard to send in place of a piece of data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shard: Option<Shard>,
+}
+
+/// What a node has of a blob: a shard, or else whole pieces.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Holding {
+    pub(crate) shard: Option<Shard>,
+}
+
+impl Holding {
+    pub(crate) fn is_valid(&self) -> bool {
+        self.shard.is_none_or(|shard| shard.check().is_ok())
+    }
+}
+
+/// Give a copy or a shard up.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Leave {
+    /// The blob with all names that the caller knows.
+    pub(crate) record: Record,
+    /// What must be complete afterwards.
+    pub(crate) layout: Layout,
+    /// Node ids of the holders.
+    pub(crate) others: Vec<u64>,
+    /// The shard to keep instead. The node has its pieces already.
+    pub(crate) into: Option<Shard>,
+}
+
+/// Set or remove the policy of a prefix.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SetPolicy {
+    pub(crate) prefix: String,
+    pub(crate) policy: Option<Policy>,
 }
 
 /// Keep a blob by a name.
@@ -76,10 +112,13 @@ pub(crate) struct Upload {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StoreCopy {
     pub(crate) record: Record,
-    /// Node ids of the nodes that store the blob.
+    /// Node ids of the nodes with a whole copy.
     pub(crate) from: Vec<u64>,
     /// Whether also a node that is almost full is to do it.
     pub(crate) is_urgent: bool,
+    /// Whether no copy is missing. The node then checks the pieces that it has, and copies slowly.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_move: bool,
 }
 
 /// How far a node is with a copy.
@@ -87,7 +126,7 @@ pub(crate) struct StoreCopy {
 pub(crate) enum Step {
     /// Bytes that were copied since the last step. Also a sign that the node still works.
     Copied(u64),
-    /// The end: node ids of the nodes that store the blob; of a copy, only if it is new.
+    /// The end: node ids of the nodes that store the blob.
     Held(Vec<u64>),
 }
 
@@ -126,7 +165,7 @@ pub struct Collected {
 pub struct Usage {
     /// Blobs that it keeps.
     pub blobs: u64,
-    /// Bytes of their data. Pieces that blobs share count for each.
+    /// Bytes of their pieces or shards. Pieces that blobs share count for each.
     pub bytes: u64,
     /// Bytes that are free for blobs.
     pub free_bytes: u64,
@@ -134,12 +173,29 @@ pub struct Usage {
     pub disk_bytes: u64,
     /// How full that is.
     pub pressure: Pressure,
-    /// Whether blobs move to other nodes when that is almost full, and from other such nodes to this one.
-    pub overflows: bool,
-    /// Blobs that have moved to other nodes since the node started.
+    /// Copies and shards that it has given up since it started.
     pub moved_blobs: u64,
     /// Their bytes.
     pub moved_bytes: u64,
+    /// Blobs that it is moving or encoding, or is about to.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moving_blobs: u64,
+    /// Bytes of all its pieces, also of those that wait for a collection.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub piece_bytes: u64,
+    /// Bytes of the pieces that it has read from other nodes and caches.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cache_bytes: u64,
+    /// Copies and shards that are missing of the blobs that this node repairs, as of its last look. Each blob
+    /// counts on one node. `None` if nodes have come or gone since a look that found none missing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_copies: Option<u64>,
+    /// Whether it may end soon, so that it gets copies only if no other node can.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_passing: bool,
+    /// A digest of the policies that it knows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policies: u64,
     /// Whether some team has used its share of the room, or was refused in the last two hours.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_full_share: bool,
@@ -149,6 +205,12 @@ pub struct Usage {
     /// Its scrub.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scrub: ScrubStatus,
+    /// Whether it encrypts pieces on its disk.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_encrypted: bool,
+    /// Bytes of its pieces that are not encrypted. While it encrypts older pieces, deleted ones count too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unencrypted_bytes: u64,
 }
 
 /// A blob that is kept.
@@ -162,8 +224,11 @@ pub struct BlobInfo {
     pub is_folder: bool,
     /// The names that keep it, each with the number of nodes that are to store the blob.
     pub names: BTreeMap<String, usize>,
-    /// Node ids of the nodes that have a sound copy, as far as they know.
+    /// Node ids of the nodes that have a sound copy or shard, as far as they know.
     pub nodes: Vec<u64>,
+    /// The shards of those nodes that have no whole copy, by node id.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<(u64, Shard)>,
     /// Node ids of the nodes whose copy is damaged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<u64>,
@@ -179,6 +244,13 @@ impl BlobInfo {
     /// The nodes that have stored the blob.
     pub fn holders(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().copied().map(NodeId)
+    }
+
+    /// Whether the blob can be read from those of its nodes that `stay`.
+    pub fn is_readable_from(&self, stay: impl Fn(NodeId) -> bool) -> bool {
+        let shard = |node: NodeId| self.shards.iter().find(|(id, _)| *id == node.0).map(|it| it.1);
+        let left = self.holders().filter(|node| stay(*node));
+        margin(&left.map(|node| Holder { node, shard: shard(node) }).collect::<Vec<_>>()).is_some()
     }
 }
 

@@ -11,7 +11,8 @@ use net_wire::{DecodeError, record};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAX_BLOB_NAME_BYTES, MAX_BLOB_NAMES, MAX_BLOB_REPLICAS, MAX_BLOB_TEAM_BYTES};
-use crate::{BlobError, BlobHash};
+use crate::protocol::is_default;
+use crate::{BlobError, BlobHash, Shard};
 
 /// A name that keeps a blob, or that did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,12 @@ pub(crate) struct Record {
     /// Whether the node that has this record lacks pieces of the blob, or cannot read them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_damaged: bool,
+    /// The shard that this node has in place of the pieces of data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shard: Option<Shard>,
+    /// Bytes of its different pieces or shards on this node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) stored_bytes: u64,
 }
 
 record! {
@@ -66,35 +73,59 @@ record! {
         pub names: Vec<StoredName> [MAX_BLOB_NAMES],
         /// Its team.
         pub team: Option<String> [MAX_BLOB_TEAM_BYTES],
+        /// This node's shard.
+        pub shard: Option<Shard>,
+        /// Bytes of its pieces on this node.
+        pub stored_bytes: u64,
     }
 }
 
 impl Record {
+    /// The record of a file with these names, before a node has looked at its pieces.
+    pub(crate) fn new(hash: BlobHash, bytes: u64, names: BTreeMap<String, Name>) -> Self {
+        let (is_folder, is_data, is_damaged, team, shard, stored_bytes) = Default::default();
+        Self { hash, bytes, is_folder, is_data, names, team, is_damaged, shard, stored_bytes }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
-        let Self { bytes, is_folder, is_data, is_damaged, .. } = *self;
+        let Self { bytes, is_folder, is_data, is_damaged, shard, stored_bytes, .. } = *self;
         let stored = |(name, state): (&String, &Name)| StoredName {
             name: name.clone(),
             replicas: state.replicas as u32,
             changed_ms: state.changed_ms,
         };
         let (names, team) = (self.names.iter().map(stored).collect(), self.team.clone());
-        StoredRecord { bytes, is_folder, is_data, is_damaged, names, team }.to_bytes()
+        StoredRecord { bytes, is_folder, is_data, is_damaged, names, team, shard, stored_bytes }
+            .to_bytes()
     }
 
     pub(crate) fn decode(hash: BlobHash, value: Bytes) -> Result<Self, DecodeError> {
-        let StoredRecord { bytes, is_folder, is_data, is_damaged, names, team } =
-            Wire::from_bytes(value)?;
+        let StoredRecord {
+            bytes,
+            is_folder,
+            is_data,
+            is_damaged,
+            names,
+            team,
+            shard,
+            stored_bytes,
+        } = Wire::from_bytes(value)?;
         let name = |StoredName { name, replicas, changed_ms }| {
             (name, Name { replicas: replicas as usize, changed_ms })
         };
         let names = names.into_iter().map(name).collect();
-        Ok(Self { hash, bytes, is_folder, is_data, names, team, is_damaged })
+        Ok(Self { hash, bytes, is_folder, is_data, names, team, is_damaged, shard, stored_bytes })
     }
 
-    /// A hash of all that holders compare. The team may differ between them.
+    /// A hash of all that holders compare. The team and the bytes on disk may differ between them.
     pub(crate) fn digest(&self) -> u64 {
-        let compared = Self { team: None, ..self.clone() }.encode();
+        let compared = Self { team: None, stored_bytes: 0, ..self.clone() }.encode();
         xxhash_rust::xxh3::xxh3_64(&[&self.hash.0, &compared[..]].concat())
+    }
+
+    /// About the bytes that a whole copy takes.
+    pub(crate) fn whole_bytes(&self) -> u64 {
+        self.stored_bytes.saturating_mul(self.shard.map_or(1, |shard| shard.code.data.into()))
     }
 
     /// Whether the node that has this record counts as a holder of the blob.
@@ -155,7 +186,7 @@ impl Record {
             let text = format!("the name of a team has {MAX_BLOB_TEAM_BYTES} bytes at most");
             return Err(BlobError::Invalid(text));
         }
-        Ok(())
+        self.shard.map_or(Ok(()), Shard::check)
     }
 }
 
@@ -166,23 +197,17 @@ mod tests {
     use super::*;
 
     fn record(names: BTreeMap<String, Name>) -> Record {
-        Record {
-            hash: BlobHash([0; 32]),
-            bytes: 0,
-            is_folder: false,
-            is_data: false,
-            names,
-            team: None,
-            is_damaged: false,
-        }
+        Record::new(BlobHash([0; 32]), 0, names)
     }
 
     #[test]
     fn a_stored_record_is_pinned() {
         let names = BTreeMap::from([("n".to_owned(), Name { replicas: 3, changed_ms: 5 })]);
+        let shard = Some(Shard { code: crate::Erasure { data: 4, parity: 2 }, index: 5 });
+        let team = Some("t".to_owned());
         let record =
-            Record { bytes: 9, is_data: true, team: Some("t".to_owned()), ..record(names) };
-        assert_eq!(record.encode()[..], [9, 0, 1, 0, 1, 1, b'n', 3, 5, 1, 1, b't']);
+            Record { bytes: 9, is_data: true, team, shard, stored_bytes: 7, ..record(names) };
+        assert_eq!(record.encode()[..], [9, 0, 1, 0, 1, 1, b'n', 3, 5, 1, 1, b't', 1, 4, 2, 5, 7]);
         assert_eq!(Record::decode(record.hash, record.encode()), Ok(record));
     }
 

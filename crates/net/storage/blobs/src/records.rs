@@ -6,13 +6,15 @@
 use std::collections::{BinaryHeap, HashSet};
 use std::io;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 
+use crate::heat::Heat;
 use crate::limits::MAX_BLOB_DEPTH;
 use crate::protocol::{BlobResult, PAGE, Release};
 use crate::record::{Name, Record};
 use crate::store::{RELEASED_MS, Store, unix_ms};
-use crate::totals::{RECORD, key, split_key};
-use crate::{BlobError, BlobHash};
+use crate::totals::{PIECE, RECORD, key, split_key};
+use crate::{BlobError, BlobHash, Shard};
 
 /// Missing pieces that one look at a blob finds.
 const MAX_MISSING: usize = 65_536;
@@ -76,7 +78,8 @@ impl Store {
     }
 
     /// Shows `see` the pieces of a blob, nodes before their children, and returns the missing ones: `see` says
-    /// so of data. The pieces below a missing node are unknown.
+    /// so of data. The pieces below a missing node are unknown. If the record has a shard, `see` gets the key
+    /// of that shard in place of each piece of data.
     pub(crate) fn walk(
         &self,
         record: &Record,
@@ -92,7 +95,8 @@ impl Store {
             if may_be_node && !seen.insert(hash) {
                 continue;
             }
-            if !self.checked(see(&hash))? {
+            let key = record.shard.filter(|_| !may_be_node).map_or(hash, |shard| shard.key(&hash));
+            if !self.checked(see(&key))? {
                 missing.push(hash);
                 continue;
             }
@@ -143,29 +147,74 @@ impl Store {
         self.checked(self.segments.sync())
     }
 
-    /// Records a blob if all its pieces are here, with the names that are known already.
+    /// Keeps a running collection from removing the pieces of a blob. Returns their bytes, or the missing ones.
+    fn pin(&self, record: &Record) -> BlobResult<Result<u64, Vec<BlobHash>>> {
+        let (mut seen, mut bytes) = (HashSet::new(), 0);
+        let missing = self.walk(record, &mut |hash| {
+            if seen.insert(*hash) {
+                bytes +=
+                    self.segments.get(&key(PIECE, hash))?.map_or(0, |it| u64::from(it.body_bytes));
+            }
+            self.pieces.pin(hash)
+        })?;
+        Ok(if missing.is_empty() { Ok(bytes) } else { Err(missing) })
+    }
+
+    /// Records a blob if all its pieces are here, with the names that are known already. A whole copy replaces
+    /// a shard. A shard replaces nothing: that takes [`Store::depart`].
     pub(crate) fn keep(&self, record: &Record) -> BlobResult<Kept> {
         record.check()?;
         let turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
-        // Whatever others say of the root.
-        let is_data = self.get(&record.hash)?.is_some_and(|root| !root.is_node);
+        // Whatever others say of the root. A node with a shard lacks a root that is data.
+        let is_data = self
+            .get(&record.hash)?
+            .map_or(record.is_data && record.shard.is_some(), |root| !root.is_node);
         let record = Record { is_data, is_damaged: false, ..record.clone() };
-        let missing = self.walk(&record, &mut |hash| self.pieces.pin(hash))?;
-        if !missing.is_empty() {
-            return Ok(Kept::Missing(missing));
-        }
+        let stored_bytes = match self.pin(&record)? {
+            Ok(bytes) => bytes,
+            Err(missing) => return Ok(Kept::Missing(missing)),
+        };
         let kept = self.update(&record.hash, |known| {
             let was_copy = known.as_ref().is_some_and(Record::is_copy);
             let known = known.get_or_insert_with(|| record.clone());
             if known.wanted() == 0 {
-                known.team.clone_from(&record.team);
+                (known.team, known.shard) = (record.team.clone(), record.shard);
+            }
+            if record.shard.is_none() || record.shard == known.shard {
+                (known.shard, known.is_damaged, known.stored_bytes) =
+                    (record.shard, false, stored_bytes);
             }
             known.merge(&record);
-            known.is_damaged = false;
             Ok(if was_copy { Kept::Before } else { Kept::Now })
         })?;
         drop(turn);
         self.sync().map(|()| kept)
+    }
+
+    /// Gives a copy or a shard up, or keeps the shard `into` instead, unless the record has changed meanwhile.
+    /// Returns whether it did. The pieces stay until a collection.
+    pub(crate) fn depart(&self, old: &Record, into: Option<Shard>) -> BlobResult<bool> {
+        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let mut new = into.map(|shard| Record { shard: Some(shard), ..old.clone() });
+        if let Some(new) = &mut new {
+            new.check()?;
+            let Ok(bytes) = self.pin(new)? else { return Ok(false) };
+            new.stored_bytes = bytes;
+        }
+        let replace = |known: &mut Option<Record>| {
+            let is_same = known.as_ref() == Some(old);
+            if is_same {
+                *known = new;
+            }
+            Ok(is_same)
+        };
+        if !self.update(&old.hash, replace)? {
+            return Ok(false);
+        }
+        self.moves.blobs.fetch_add(1, Ordering::Relaxed);
+        self.moves.bytes.fetch_add(old.stored_bytes, Ordering::Relaxed);
+        self.moves.has_remnants.store(true, Ordering::Relaxed);
+        self.sync().map(|()| true)
     }
 
     /// Takes over the names that another node has for a blob that this one keeps as well. One that was released
@@ -196,6 +245,7 @@ impl Store {
         release: &Release,
         is_reserved: &dyn Fn(&str) -> bool,
     ) -> BlobResult<usize> {
+        self.cache.release(release.blob);
         let released = self.update(&release.blob, |record| {
             let mut released = 0;
             for (name, state) in record.iter_mut().flat_map(|record| &mut record.names) {
@@ -219,22 +269,23 @@ impl Store {
         self.update(&old.hash, |known| Ok(known.take_if(|known| known == old).is_some()))
     }
 
-    /// Records of sound copies that were named longest ago, and before a time.
-    pub(crate) fn oldest(&self, count: usize, before_ms: u64) -> BlobResult<Vec<Record>> {
-        let mut oldest = BinaryHeap::new();
+    /// The sound copies that were named and read longest ago, each with that time, from `after` on.
+    pub(crate) fn coldest(
+        &self,
+        heat: &Heat,
+        after: Option<(u64, BlobHash)>,
+        count: usize,
+    ) -> BlobResult<Vec<(u64, BlobHash)>> {
+        let mut coldest = BinaryHeap::new();
         self.for_each_record(|record| {
-            let named_ms = record.names.values().map(|name| name.changed_ms).max();
-            oldest.extend(
-                named_ms
-                    .filter(|ms| record.is_copy() && *ms <= before_ms)
-                    .map(|ms| (ms, record.hash)),
-            );
-            if oldest.len() > count {
-                oldest.pop();
+            let named_ms = record.names.values().map(|name| name.changed_ms);
+            let used = (named_ms.fold(heat.last_ms(&record.hash), u64::max), record.hash);
+            coldest.extend((record.is_copy() && Some(used) > after).then_some(used));
+            if coldest.len() > count {
+                coldest.pop();
             }
             Ok(())
         })?;
-        let blobs = oldest.into_sorted_vec().into_iter();
-        blobs.filter_map(|(_, blob)| self.record(&blob).transpose()).collect()
+        Ok(coldest.into_sorted_vec())
     }
 }

@@ -5,28 +5,34 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::iter;
-use net_node::{NodeId, sort_by_rank};
+use net_node::NodeId;
+use net_placement::{Standing, Topology};
 use net_reconcile::Task;
+use net_types::lock;
 use tokio::time::Instant;
 
-use crate::groups::{Due, Finding, Groups, fingerprint};
+use crate::census::{Census, View};
+use crate::gateway::USUAL_REPLICAS;
+use crate::groups::{Due, Finding, Groups, Round, Verdict, context, fingerprint};
+use crate::layout::{Placed, margin};
+use crate::mover::untidiness;
 use crate::peers::{ANSWER_TIME, ASKED, Peers};
 use crate::protocol::{BlobResult, Collect, PAGE};
 use crate::record::Record;
 use crate::store::unix_ms;
 use crate::totals::Totals;
-use crate::{BlobError, BlobHash, Pressure, overflow};
+use crate::{BlobError, BlobHash, Pressure};
 
 /// Time between two looks at the blobs of this node.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// Looks between two collections: an hour.
 const COLLECTION: u32 = 180;
-/// The same while the room is almost used up: ten minutes.
+/// The same after moves, and while the room is almost used up: ten minutes.
 const PRESSED_COLLECTION: u32 = 30;
 /// Time for which pieces stay that nothing keeps, usually and while the node or a team is short of room.
 const UNKEPT_TIME: Duration = Duration::from_secs(24 * 3_600);
@@ -67,20 +73,31 @@ impl Task for Repair {
     }
 }
 
-/// Removes what nothing keeps once an hour. While the room is almost used up it does so more often, and moves
-/// blobs away.
+/// Removes what nothing keeps once an hour, and more often after moves and while the room is almost used up.
 async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
     let usage = peers
         .store
         .run(|store| store.checked(store.segments.rest()).and_then(|()| store.usage()))
         .await?;
+    if usage.is_short() && usage.cache_bytes > 0 {
+        peers
+            .store
+            .run(|store| {
+                store.cache.expire(u64::MAX);
+                Ok(())
+            })
+            .await?;
+    }
     let is_high = usage.pressure > Pressure::Low || usage.needs_room();
-    let has_moved =
-        is_high && peers.store.overflows && overflow::relieve(peers, UNKEPT_TIME).await?;
-    let every = if is_high { PRESSED_COLLECTION } else { COLLECTION };
-    if has_moved || looks.is_multiple_of(every) {
+    let every = match (is_high, peers.store.moves.has_remnants.load(Ordering::Relaxed)) {
+        (true, true) => 1,
+        (true, false) | (false, true) => PRESSED_COLLECTION,
+        (false, false) => COLLECTION,
+    };
+    if looks.is_multiple_of(every) {
         let begun = peers.reconciler.begin("remove unused pieces", "blobs", "no name keeps them");
         let Some(begun) = begun else { return Ok(()) };
+        peers.store.moves.has_remnants.store(false, Ordering::Relaxed);
         let age = if usage.needs_room() { SHORT_UNKEPT_TIME } else { UNKEPT_TIME };
         let collect = Collect { age_ms: age.as_millis() as u64, is_dry: false };
         let collected = peers.store.run(move |store| store.collect(collect, unix_ms())).await;
@@ -90,20 +107,23 @@ async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
     Ok(())
 }
 
-/// The nodes during one look.
-struct Nodes {
-    /// The others that answer and take new copies.
-    willing: Vec<NodeId>,
+/// One look at the blobs of this node.
+struct Look<'p> {
+    peers: &'p Peers,
+    view: View,
+    /// The other nodes that answer.
+    asked: Vec<NodeId>,
     /// Nodes that are away for a maintenance. Each counts as if it had every blob, so a copy that is missing
     /// for another reason is made after the maintenance.
     resting: usize,
+    due: BTreeMap<u32, (Due, Verdict)>,
 }
 
 impl Repair {
     /// Asks the other nodes for the digests that have changed.
     async fn update_digests(&mut self) {
         let (peers, mut known) = (&self.peers, std::mem::take(&mut self.digests));
-        let others = peers.others(&BlobHash([0; 32])).into_iter();
+        let others = peers.nodes().into_iter().filter(|node| *node != peers.own());
         let others: Vec<_> =
             others.map(|node| (node, known.remove(&node).unwrap_or_default())).collect();
         let ask = |(node, known): (NodeId, Vec<u64>)| async move {
@@ -116,171 +136,140 @@ impl Repair {
         self.digests = answers.into_iter().flatten().collect();
     }
 
-    fn nodes(&self) -> Nodes {
-        let conditions = self.peers.reconciler.conditions();
-        let is_away = |node: &NodeId| *node != self.peers.own() && !self.digests.contains_key(node);
-        let away = conditions.nodes.keys().filter(|node| is_away(node));
-        Nodes {
-            willing: self
-                .digests
-                .keys()
-                .copied()
-                .filter(|node| conditions.takes_work(*node))
-                .collect(),
-            resting: away.filter(|node| conditions.is_in_maintenance(**node)).count(),
+    /// Finds the groups in which something has changed.
+    fn begin<'p>(&mut self, peers: &'p Peers) -> Look<'p> {
+        let (mut view, conditions) = (peers.view(), peers.reconciler.conditions());
+        let is_away = |node: &NodeId| *node != peers.own() && !self.digests.contains_key(node);
+        for (_, node) in view.topology.nodes.iter_mut().filter(|(id, _)| is_away(id)) {
+            node.standing = Standing::Closed;
         }
+        let away = conditions.nodes.keys().filter(|node| is_away(node));
+        let resting = away.filter(|node| conditions.is_in_maintenance(**node)).count();
+        let nodes = view.topology.nodes.len();
+        let round = Round {
+            context: fingerprint([context(&view.topology), view.policies.digest(), resting as u64]),
+            is_mirror: nodes <= USUAL_REPLICAS
+                && nodes == self.digests.len() + 1
+                && view.policies.live().next().is_none(),
+            now_ms: unix_ms(),
+        };
+        let due =
+            self.groups.due(&peers.store.segments.totals(Totals::clone), &self.digests, round);
+        let due = due.into_iter().map(|due| (due.group, (due, Verdict::default()))).collect();
+        Look { peers, view, asked: self.digests.keys().copied().collect(), resting, due }
     }
 
     /// Looks at the blobs of the groups in which something has changed.
-    async fn look(&mut self) -> BlobResult<()> {
+    pub(crate) async fn look(&mut self) -> BlobResult<()> {
         self.update_digests().await;
-        let (peers, nodes) = (self.peers.clone(), self.nodes());
-        let own = peers.store.segments.totals(Totals::clone);
-        let context =
-            fingerprint(nodes.willing.iter().map(|node| node.0).chain([nodes.resting as u64]));
-        let due = self.groups.due(&own, &self.digests, context);
-        let (mut page, mut findings) = (Vec::new(), BTreeMap::new());
-        for due in &due {
-            let (group, mut after) = (due.group, None);
+        let peers = self.peers.clone();
+        let nodes = (peers.nodes(), peers.present());
+        let (mut look, mut page) = (self.begin(&peers), Vec::new());
+        for group in look.due.keys().copied().collect::<Vec<_>>() {
+            let mut after = None;
             loop {
                 let records = peers.store.run(move |store| store.records_of(group, after)).await?;
                 after = records.last().filter(|_| records.len() == PAGE).map(|last| last.hash);
                 // Small groups share a question to the other nodes.
                 if page.len() + records.len() > PAGE {
-                    self.check(std::mem::take(&mut page), &nodes, &mut findings).await?;
+                    look.check(std::mem::take(&mut page)).await?;
                 }
-                page.extend(
-                    records
-                        .into_iter()
-                        .filter(|record| record.wanted() > 0)
-                        .map(|record| (record, *due)),
-                );
+                page.extend(records.iter().filter(|it| it.wanted() > 0).map(|it| it.hash));
                 if after.is_none() {
                     break;
                 }
             }
         }
-        self.check(page, &nodes, &mut findings).await?;
-        for due in due {
-            self.groups.note(due, findings.remove(&due.group).unwrap_or(Finding::Settled));
-        }
-        Ok(())
-    }
-
-    /// Compares blobs with the other nodes, and repairs them. Keeps the worst finding of each group.
-    async fn check(
-        &self,
-        page: Vec<(Record, Due)>,
-        nodes: &Nodes,
-        findings: &mut BTreeMap<u32, Finding>,
-    ) -> BlobResult<()> {
-        if page.is_empty() {
-            return Ok(());
-        }
-        let (peers, blobs) =
-            (&self.peers, page.iter().map(|(record, _)| record.hash).collect::<Vec<_>>());
-        let asked = self.digests.keys().copied().collect();
-        let answers = peers.ask_each::<_, Vec<Option<Record>>>(asked, "known", &blobs).await;
-        let is_unsure = answers.iter().any(|(_, answer)| answer.is_err());
-        for (at, (mut record, due)) in page.into_iter().enumerate() {
-            let (mut holders, mut has_news) = (Vec::new(), false);
-            for (node, known) in &answers {
-                let theirs = known.as_ref().ok().and_then(|known| known.get(at)?.as_ref());
-                let Some(theirs) = theirs.filter(|theirs| theirs.hash == record.hash) else {
-                    continue;
-                };
-                holders.extend(theirs.is_copy().then_some(NodeId(*node)));
-                has_news |= theirs.check().is_ok() && record.merge(theirs);
-            }
-            // All names at once, since a release from one node would hide a newer name from another.
-            if has_news {
-                record.forget_released(0);
-                let all = record.clone();
-                if let Err(error) = peers.store.run(move |store| store.merge(&all)).await {
-                    tracing::warn!(target: "net::blobs", %error, "names of a blob are not taken over");
-                }
-            }
-            let finding = match (is_unsure, due.is_overdue) {
-                (true, false) => Finding::Pending,
-                (true, true) => {
-                    tend(peers, record, holders, nodes, true).await.max(Finding::Failed)
-                }
-                (false, is_overdue) => tend(peers, record, holders, nodes, is_overdue).await,
-            };
-            let worst = findings.entry(due.group).or_insert(finding);
-            *worst = finding.max(*worst);
-        }
+        look.check(page).await?;
+        look.due.into_values().for_each(|(due, verdict)| self.groups.note(due, verdict));
+        let Verdict { missing, unreadable, .. } = self.groups.verdict();
+        peers.store.unreadable_blobs.store(unreadable, Ordering::Relaxed);
+        *lock(&peers.store.missing_copies) = Some(missing);
+        *lock(&peers.counted_among) = nodes;
         Ok(())
     }
 }
 
-/// Does something for a blob, unless the mesh is frozen.
-async fn act(
-    peers: &Peers,
-    (what, reason): (&str, &str),
-    blob: BlobHash,
-    work: impl Future<Output = BlobResult<()>>,
-) -> Finding {
-    let Some(begun) = peers.reconciler.begin(what, &format!("blob {blob}"), reason) else {
-        return Finding::Pending;
-    };
-    let done = work.await;
-    begun.end(done.as_ref().copied().map_err(ToString::to_string));
-    let Err(error) = done else { return Finding::Settled };
-    tracing::warn!(target: "net::blobs", %blob, %error, reason, "cannot {what}");
-    Finding::Failed
+impl Look<'_> {
+    /// The missing copies of a blob, if this node repairs it.
+    fn missing(&self, placed: &Placed) -> u64 {
+        let leads = placed.leader() == Some(self.peers.own());
+        if leads { placed.missing(self.view.topology.nodes.len()) as u64 } else { 0 }
+    }
+
+    /// Compares a page of blobs with the other nodes, and repairs them.
+    async fn check(&mut self, page: Vec<BlobHash>) -> BlobResult<()> {
+        if page.is_empty() {
+            return Ok(());
+        }
+        let (found, is_sure) = self.peers.census(page, self.asked.clone(), &self.view).await?;
+        // The repairs may take long, and the count must not be 0 meanwhile.
+        let missing = found.iter().map(|census| self.missing(&census.placed)).sum();
+        if missing > 0 {
+            let mut shown = lock(&self.peers.store.missing_copies);
+            *shown = shown.max(Some(missing));
+        }
+        for census in found {
+            let group = census.placed.hash.group();
+            let is_overdue = self.due.get(&group).is_some_and(|(due, _)| due.is_overdue);
+            let mut verdict = Verdict {
+                finding: Finding::Pending,
+                missing: self.missing(&census.placed),
+                ..Verdict::default()
+            };
+            if is_sure || is_overdue {
+                verdict = self.tend(census, is_overdue).await;
+            }
+            if !is_sure {
+                verdict.finding = verdict.finding.max(Finding::Failed);
+            }
+            self.due.entry(group).and_modify(|(_, all)| all.add(verdict));
+        }
+        Ok(())
+    }
+
+    /// Repairs this node's copy of a blob. If this node leads the holders, it also has missing copies made, and
+    /// tells the mover of other work.
+    async fn tend(&mut self, census: Census, is_overdue: bool) -> Verdict {
+        let (Census { damaged, placed, wake_ms, .. }, peers) = (census, self.peers);
+        if let Some(record) = damaged {
+            return Verdict { finding: restore(peers, record).await, ..Verdict::default() };
+        }
+        if placed.leader() != Some(peers.own()) {
+            return Verdict::default();
+        }
+        let (nodes, resting) = (self.view.topology.nodes.len(), self.resting);
+        let mut missing = placed.missing(nodes);
+        let mut next = |placed: &Placed, topology: &Topology| {
+            missing = placed.missing(nodes);
+            placed.next_change(topology).filter(|_| missing > resting)
+        };
+        let finding = if untidiness(peers, &placed, &self.view.topology).is_some() {
+            lock(&peers.untidy).insert(placed.hash.group());
+            Finding::Failed
+        } else if next(&placed, &self.view.topology).is_none() {
+            Finding::Settled
+        } else if !is_overdue && margin(&placed.holders) > Some(0) {
+            // A node that starts again is not replaced, unless the loss of one more disk would lose the blob.
+            Finding::Pending
+        } else {
+            let (has, needed) =
+                (placed.layout.useful(&placed.holders).len(), placed.layout.needed());
+            let reason = format!("it has {has} of {} copies", needed.min(nodes));
+            let work = peers.change(&placed, &mut self.view, false, next);
+            peers.act(("copy blob", &reason), placed.hash, work).await
+        };
+        let unreadable = margin(&placed.holders).is_none().into();
+        Verdict { finding, missing: missing as u64, unreadable, wake_ms }
+    }
 }
 
 /// Copies the pieces of a damaged blob again.
 pub(crate) async fn restore(peers: &Peers, record: Record) -> Finding {
     // The damaged pieces still count for their team.
     let record = Record { team: None, ..record };
-    let work = async { peers.complete(&record, &AtomicU64::new(0)).await.map(drop) };
-    act(peers, ("restore blob", "its copy on this node is damaged"), record.hash, work).await
-}
-
-/// Repairs this node's copy of a blob, or copies the blob if it is on too few nodes. `holders` are the other
-/// nodes with a sound copy.
-async fn tend(
-    peers: &Peers,
-    record: Record,
-    mut holders: Vec<NodeId>,
-    nodes: &Nodes,
-    is_overdue: bool,
-) -> Finding {
-    if record.wanted() == 0 {
-        return Finding::Settled;
-    }
-    if record.is_damaged {
-        return restore(peers, record).await;
-    }
-    holders.push(peers.own());
-    sort_by_rank(&mut holders, &record.hash.0);
-    let further = nodes.willing.iter().filter(|node| !holders.contains(node)).count();
-    let needed = record.wanted().min(holders.len() + further + nodes.resting);
-    if holders.len() + nodes.resting >= needed || holders.first() != Some(&peers.own()) {
-        return Finding::Settled;
-    }
-    // A single copy is lost with its disk.
-    if !is_overdue && holders.len() > 1 {
-        return Finding::Pending;
-    }
-    let reason = format!("it has {} of {needed} copies", holders.len());
-    let work = async {
-        // The page may be old by now, and a copy must not bring a released name back.
-        let blob = record.hash;
-        let now = peers.store.run(move |store| store.record(&blob)).await?;
-        let Some(record) = now.filter(Record::is_copy) else { return Ok(()) };
-        let (held, fault) = peers.spread(&record, holders, &AtomicU64::new(0)).await;
-        let (have, need) = (held.len(), record.wanted().min(needed - nodes.resting));
-        match have >= need {
-            true => Ok(()),
-            false => {
-                Err(fault.unwrap_or(BlobError::TooFewReplicas { have, need, why: String::new() }))
-            }
-        }
-    };
-    act(peers, ("copy blob", &reason), record.hash, work).await
+    let work = async { peers.complete(&record, &AtomicU64::new(0)).await };
+    peers.act(("restore blob", "its copy on this node is damaged"), record.hash, work).await
 }
 
 #[cfg(test)]

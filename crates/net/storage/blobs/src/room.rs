@@ -41,8 +41,7 @@ pub enum Pressure {
     #[default]
     Low,
     /// 85 % is used, and since then always 70 % or more: the node looks for pieces that nothing keeps every ten
-    /// minutes instead of every hour, and blobs move to other nodes if the node
-    /// [overflows](crate::StorageOptions).
+    /// minutes instead of every hour.
     High,
     /// 95 % is used, and since then always 85 % or more: the node takes copies for others only if no other node
     /// does.
@@ -88,8 +87,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for _ in 0..2 {
             let room = Room::default();
-            let store =
-                Store::open(NodeId(1), folder.path(), None, Some(room.clone()), false).unwrap();
+            let options = crate::StorageOptions { room: Some(room.clone()), ..Default::default() };
+            let store = Store::open(NodeId(1), folder.path(), &options).unwrap();
             for piece in [b"a", b"b", b"a"] {
                 store.put(piece, false, None).unwrap();
             }

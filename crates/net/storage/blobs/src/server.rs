@@ -6,26 +6,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use net_node::{CallContext, MeshNode, RpcFailure, RpcSender, ServeError, Served, Service};
+use net_node::{CallContext, MeshNode, NodeId, RpcFailure, RpcSender, ServeError, Served, Service};
 use net_reconcile::{Reconciler, Running};
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::blobs::Blobs;
+use crate::encryption::Encrypt;
 use crate::groups::fingerprint;
 use crate::limits::MAX_ASKED_PIECES;
+use crate::mover::Mover;
 use crate::peers::Peers;
+use crate::policy::Policies;
 use crate::protocol::{
-    BLOBS, BlobResult, Collect, Get, HOLD, Keep, NodeResults, PAGE, Put, Release, STORAGE, Step,
-    StoreCopy, Upload,
+    BLOBS, BlobResult, Collect, Get, HOLD, Keep, Leave, NodeResults, PAGE, Put, Release, STORAGE,
+    SetPolicy, Step, StoreCopy, Upload,
 };
 use crate::record::Record;
 use crate::repair::Repair;
+use crate::roster::{Roster, Survey};
 use crate::scrub::Scrub;
 use crate::shares::Charge;
 use crate::store::{Store, unix_ms};
-use crate::totals::Totals;
+use crate::totals::{ROSTER, Totals};
 use crate::{
     Access, Admission, BlobError, BlobHash, Collected, Members, Reserved, Teams, Usage, gateway,
 };
@@ -41,7 +45,7 @@ pub struct BlobStorage {
     served: Mutex<Vec<Served>>,
     #[cfg(test)]
     pub(crate) peers: Arc<Peers>,
-    tasks: Mutex<Vec<Running>>,
+    pub(crate) tasks: Mutex<Vec<Running>>,
 }
 
 fn refused(error: ServeError) -> BlobError {
@@ -63,8 +67,14 @@ pub struct StorageOptions {
     pub capacity_bytes: Option<u64>,
     /// The room that blobs share with a database and with logs on the same disk.
     pub room: Option<net_disk::Room>,
-    /// Whether blobs move to other nodes that say the same while [`Pressure`](crate::Pressure) is high.
-    pub overflows: bool,
+    /// Bytes for pieces that the node has read from others; 0 for no cache. By default
+    /// [`DEFAULT_CACHE_BYTES`](crate::limits::DEFAULT_CACHE_BYTES).
+    pub cache_bytes: Option<u64>,
+    /// Whether the node is meant to stay, as by default. Otherwise it gets copies only if no other node can.
+    pub is_steady: bool,
+    /// The key that encrypts pieces on the disk, older ones included. A folder with encrypted pieces opens only
+    /// with their key. By default pieces are not encrypted.
+    pub key: Option<crate::BlobKey>,
     /// Runs what the node does for blobs without being asked.
     pub reconciler: Reconciler,
 }
@@ -79,7 +89,9 @@ impl Default for StorageOptions {
             members: None,
             capacity_bytes: None,
             room: None,
-            overflows: false,
+            cache_bytes: None,
+            is_steady: true,
+            key: None,
             reconciler: Reconciler::default(),
         }
     }
@@ -99,30 +111,17 @@ impl BlobStorage {
         options: StorageOptions,
     ) -> Result<Self, BlobError> {
         let (own, place) = (node.node_id(), folder.to_owned());
-        let StorageOptions {
-            admission,
-            is_reserved,
-            teams,
-            members,
-            capacity_bytes,
-            room,
-            overflows,
-            reconciler,
-        } = options;
-        let open = move || Store::open(own, &place, capacity_bytes, room, overflows);
+        let (settings, reconciler) = (options.clone(), options.reconciler.clone());
+        let open = move || {
+            Store::open(own, &place, &settings)
+                .map(|store| (Roster::of(store.saved(ROSTER)), store))
+        };
         let opened = tokio::task::spawn_blocking(open).await;
         let opened = opened.map_err(|error| BlobError::Storage(error.to_string()))?;
-        let store = opened.map_err(|error| {
+        let (roster, store) = opened.map_err(|error| {
             BlobError::Storage(format!("cannot open the blobs in {}: {error}", folder.display()))
         })?;
-        let peers = Peers::new(
-            node,
-            Arc::new(store),
-            (admission, is_reserved, teams),
-            members,
-            reconciler.clone(),
-        );
-        let peers = Arc::new(peers);
+        let peers = Arc::new(Peers::new(node, store, roster, options));
         let holding = peers.clone();
         let storage = node.service(STORAGE).server_stream(
             HOLD,
@@ -137,8 +136,9 @@ impl BlobStorage {
                 }
             },
         );
-        let others = local(node.service(BLOBS), &peers);
-        let others = routed(others, &peers).unlisted().start().map_err(refused)?;
+        let others = placing(local(node.service(BLOBS), &peers), &peers);
+        let others =
+            managing(routed(others, &peers), &peers).unlisted().start().map_err(refused)?;
         let served = Mutex::new(vec![storage.start().map_err(refused)?, others]);
         let blobs = Blobs::through(node, own);
         Ok(Self {
@@ -148,7 +148,10 @@ impl BlobStorage {
             #[cfg(test)]
             peers: peers.clone(),
             tasks: Mutex::new(vec![
+                reconciler.run(Encrypt::new(peers.store.clone())),
                 reconciler.run(Scrub::new(peers.clone())),
+                reconciler.run(Survey::new(peers.clone())),
+                reconciler.run(Mover::new(peers.clone())),
                 reconciler.run(Repair::new(peers)),
             ]),
         })
@@ -253,6 +256,7 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         });
     // The caller has digests with this fingerprint. Only different ones are sent.
     let service = on(service, peers, ("digests", Access::Member), async |peers, known: u64| {
+        peers.store.ensure_key().await?;
         let digests = peers.store.segments.totals(Totals::all_digests);
         Ok((fingerprint(digests.iter().copied()) != known).then_some(digests))
     });
@@ -261,14 +265,62 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         Ok(())
     });
     on(service, peers, ("usage", Access::Manage), async |peers, (): ()| {
-        peers.store.run(Store::usage).await
+        let usage = peers.store.run(Store::usage).await?;
+        let nodes = (peers.nodes(), peers.present());
+        let is_current = *lock(&peers.counted_among) == nodes;
+        Ok(Usage {
+            missing_copies: usage.missing_copies.filter(|count| is_current || *count > 0),
+            ..usage
+        })
+    })
+}
+
+/// What nodes ask each other to find and move copies.
+fn placing(service: Service, peers: &Arc<Peers>) -> Service {
+    let service = on(service, peers, ("locate", Access::Member), async |peers, blob: BlobHash| {
+        peers.store.run(move |store| store.holding(&blob)).await
+    });
+    let service = on(service, peers, ("reads", Access::Member), async |peers, blob: BlobHash| {
+        Ok(lock(&peers.heat).reads(&blob, unix_ms()))
+    });
+    let service = on(service, peers, ("vouch", Access::Member), async |peers, record: Record| {
+        peers.vouch(record).await
+    });
+    let service = on(service, peers, ("leave", Access::Member), async |peers, leave: Leave| {
+        peers.leave(leave).await
+    });
+    let service = on(service, peers, ("forget", Access::Member), async |peers, node: u64| {
+        peers.forget_node(NodeId(node)).await
+    });
+    on(service, peers, ("merge-policies", Access::Member), async |peers, theirs: Policies| {
+        peers.store.run(move |store| store.merge_policies(&theirs)).await
+    })
+}
+
+/// What operators ask about the nodes and the policies.
+fn managing(service: Service, peers: &Arc<Peers>) -> Service {
+    let service = on(service, peers, ("policies", Access::Manage), async |peers, (): ()| {
+        Ok(gateway::policies(&peers).await)
+    });
+    let service =
+        on(service, peers, ("set-policy", Access::Manage), async |peers, set: SetPolicy| {
+            gateway::set_policy(&peers, set).await
+        });
+    let service = on(service, peers, ("forget-all", Access::Manage), async |peers, node: u64| {
+        gateway::forget_node(&peers, NodeId(node)).await
+    });
+    on(service, peers, ("locations", Access::Manage), async |peers, (): ()| {
+        let nodes = peers.topology().nodes.into_iter();
+        Ok(nodes
+            .map(|(id, node)| (id.0, node.location.zone, node.location.machine))
+            .collect::<Vec<_>>())
     })
 }
 
 /// What a node does in the name of another one, with the whole mesh.
 fn routed(service: Service, peers: &Arc<Peers>) -> Service {
     let service =
-        on(service, peers, ("get", Access::Read), async |peers, get: Get| peers.get(get).await);
+        on(service, peers, ("get", Access::Read), async |peers, get: Get| peers.read(get).await);
     let service =
         on(service, peers, ("list", Access::Manage), async |peers, after: Option<BlobHash>| {
             gateway::list(&peers, after).await
@@ -290,7 +342,7 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
             Ok::<NodeResults<Collected>, _>(peers.ask_all("collect", &collect).await)
         });
     let service = on(service, peers, ("usage-all", Access::Manage), async |peers, (): ()| {
-        Ok::<NodeResults<Usage>, _>(peers.ask_all("usage", &()).await)
+        Ok::<NodeResults<Usage>, _>(gateway::usage(&peers).await)
     });
     let service = on(service, peers, ("scrub-all", Access::Manage), async |peers, (): ()| {
         peers.settle().await;

@@ -3,26 +3,35 @@
 //!
 //! This file has the room and the pieces. `records.rs` has the records, and `collect.rs` removes pieces.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
+use bytes::Bytes;
 use net_disk::{Disk, DiskUsage, FolderLock, FsDisk, Room, is_full, private_folder, sync_folder};
 use net_node::NodeId;
-use net_types::lock;
+use net_types::{lock, lock_for_disk};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use crate::limits::MAX_PIECE_BYTES;
+use crate::cache::Cache;
+use crate::encryption::key_deadline;
+use crate::erasure::is_shard;
+use crate::limits::{DEFAULT_CACHE_BYTES, MAX_PIECE_BYTES};
+use crate::mover::Moves;
 use crate::pieces::{Piece, Pieces};
-use crate::protocol::{BlobResult, Get, Usage};
+use crate::policy::Policies;
+use crate::protocol::{BlobResult, Get, Holding, Usage};
 use crate::record::Record;
 use crate::segments::{Seeds, Segments, Sizes};
 use crate::shares::{Charge, Refusal, Shares};
-use crate::totals::SCRUB;
+use crate::totals::{POLICIES, SCRUB};
 use crate::uploads::Uploads;
-use crate::{BlobError, BlobHash, Pressure, scrub};
+use crate::{BlobError, BlobHash, Pressure, StorageOptions, scrub};
 
 /// Calls that work on the disk at the same time. Each may have a piece of 4 MiB in memory.
 const MAX_AT_WORK: usize = 32;
@@ -35,7 +44,7 @@ pub(crate) struct Store {
     pub(crate) segments: Arc<Segments>,
     pub(crate) pieces: Pieces,
     pub(crate) shares: Shares,
-    own: NodeId,
+    pub(crate) own: NodeId,
     disk: Arc<dyn Disk>,
     /// Shared by the threads that record blobs. A collection has it alone while it begins.
     pub(crate) turn: RwLock<()>,
@@ -44,19 +53,21 @@ pub(crate) struct Store {
     at_work: Arc<Semaphore>,
     capacity_bytes: Option<u64>,
     room: Option<Room>,
-    pub(crate) overflows: bool,
+    is_passing: bool,
     pressure: Mutex<Pressure>,
-    pub(crate) moved: Moved,
+    pub(crate) moves: Moves,
+    pub(crate) cache: Cache,
+    /// Copies and shards that were missing after the last look of the repair.
+    pub(crate) missing_copies: Mutex<Option<u64>>,
+    /// Blobs that had too few shards then.
+    pub(crate) unreadable_blobs: AtomicU64,
+    policies: Mutex<Arc<Policies>>,
+    changing_policies: Mutex<()>,
     pub(crate) uploads: Uploads,
     pub(crate) scrub: scrub::Control,
+    /// Until when calls wait for a key that has not arrived yet.
+    pub(crate) key_deadline: tokio::time::Instant,
     _lock: FolderLock,
-}
-
-/// Blobs that have moved to other nodes.
-#[derive(Debug, Default)]
-pub(crate) struct Moved {
-    pub(crate) blobs: AtomicU64,
-    pub(crate) bytes: AtomicU64,
 }
 
 /// The wall clock, Unix milliseconds.
@@ -65,13 +76,8 @@ pub(crate) fn unix_ms() -> u64 {
 }
 
 impl Store {
-    pub(crate) fn open(
-        own: NodeId,
-        folder: &Path,
-        capacity_bytes: Option<u64>,
-        room: Option<Room>,
-        overflows: bool,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(own: NodeId, folder: &Path, options: &StorageOptions) -> io::Result<Self> {
+        let (capacity_bytes, room) = (options.capacity_bytes, options.room.clone());
         private_folder(folder)?;
         if folder.join("records").read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Err(io::Error::other(
@@ -82,17 +88,18 @@ impl Store {
         let lock = FolderLock::acquire(folder).map_err(io::Error::other)?;
         folder.parent().filter(|parent| parent.is_dir()).map_or(Ok(()), sync_folder)?;
         let disk: Arc<dyn Disk> = Arc::new(FsDisk::open(folder)?);
-        let sizes = Sizes::on(disk.usage()?.total_bytes.min(capacity_bytes.unwrap_or(u64::MAX)));
+        let total_bytes = disk.usage()?.total_bytes.min(capacity_bytes.unwrap_or(u64::MAX));
+        let sizes = Sizes::on(total_bytes);
+        let cache_bytes = options.cache_bytes.unwrap_or(DEFAULT_CACHE_BYTES.min(total_bytes / 20));
         let seeds = Seeds { salt: RandomState::new().hash_one(()), first_number: unix_ms() };
-        let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds)?);
-        // If the index is damaged there, the node starts without it and builds the index again.
-        let scrubbed = segments.get(SCRUB).ok().flatten();
+        let segments = Arc::new(Segments::open(disk.clone(), sizes, seeds, options.key.clone())?);
         let store = Self {
             shares: Shares::new(
                 segments.totals(|all| all.shares.clone()),
                 room.clone().unwrap_or_default(),
             ),
             pieces: Pieces::new(segments.clone()),
+            scrub: scrub::Control::of(&segments),
             segments,
             own,
             disk,
@@ -101,13 +108,19 @@ impl Store {
             at_work: Arc::new(Semaphore::new(MAX_AT_WORK)),
             capacity_bytes,
             room,
-            overflows,
+            is_passing: !options.is_steady,
             pressure: Mutex::default(),
-            moved: Moved::default(),
+            moves: Moves::default(),
+            cache: Cache::open(folder.join("cache"), cache_bytes)?,
+            missing_copies: Mutex::default(),
+            unreadable_blobs: AtomicU64::new(0),
+            policies: Mutex::default(),
+            changing_policies: Mutex::default(),
             uploads: Uploads::default(),
-            scrub: scrub::Control::of(scrubbed.as_ref().map(|entry| &entry.value[..])),
+            key_deadline: key_deadline(),
             _lock: lock,
         };
+        *net_types::lock(&store.policies) = Arc::new(store.saved(POLICIES));
         store.report_bytes();
         Ok(store)
     }
@@ -123,11 +136,12 @@ impl Store {
         self.segments.totals(|all| all.piece_bytes)
     }
 
-    /// Does work that waits for the disk on a thread of its own.
+    /// Does work that waits for the disk on a thread of its own. Fails while the store lacks its key.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> BlobResult<T> + Send + 'static,
     ) -> BlobResult<T> {
+        self.ensure_key().await?;
         let closed = |error: tokio::sync::AcquireError| BlobError::Storage(error.to_string());
         let turn = self.at_work.clone().acquire_owned().await.map_err(closed)?;
         let store = self.clone();
@@ -210,26 +224,89 @@ impl Store {
         self.pieces.get(hash).map_err(|error| self.fault(&error))
     }
 
-    /// A piece for a reader of a blob. If the piece is damaged, the copy of the blob no longer counts.
-    pub(crate) fn read(&self, Get { blob, piece, .. }: Get) -> BlobResult<Option<Piece>> {
-        let found = self.get(&piece)?;
+    /// A piece, or the shard of it that is asked for. A node of a tree has no shards.
+    pub(crate) fn piece_or_shard(
+        &self,
+        Get { piece, shard, .. }: Get,
+    ) -> BlobResult<Option<Bytes>> {
+        if let Some(shard) = shard
+            && let Some(stored) = self.get(&shard.key(&piece))?
+        {
+            return Ok(Some(stored.bytes));
+        }
+        match (self.get(&piece)?, shard) {
+            (Some(Piece { bytes, is_node: false }), Some(shard)) => {
+                shard.of(&piece, &bytes).map(Some)
+            }
+            (whole, _) => Ok(whole.map(|whole| whole.bytes)),
+        }
+    }
+
+    /// The same for a reader of a blob. If the piece is damaged, the copy of the blob no longer counts.
+    pub(crate) fn read(&self, get: Get) -> BlobResult<Option<Bytes>> {
+        let found = self.piece_or_shard(get)?;
+        let should_have =
+            |it: &Record| it.is_copy() && it.shard.is_none_or(|_| it.shard == get.shard);
         // A reader may name any blob, so the blob's own tree decides.
         if found.is_none()
-            && let Some(record) = self.record(&blob)?.filter(Record::is_copy)
+            && let Some(record) = self.record(&get.blob)?.filter(should_have)
             && !self.is_whole(&record)?
         {
-            self.note_damage(&blob)?;
+            self.note_damage(&get.blob)?;
         }
         Ok(found)
     }
 
-    /// Stores a piece, and returns its hash. All pieces reach the disk here, from clients and from other nodes.
+    /// What this node has of a blob. Pieces that no name keeps yet, or keeps any more, can be read too.
+    pub(crate) fn holding(&self, blob: &BlobHash) -> BlobResult<Option<Holding>> {
+        match self.record(blob)?.filter(|record| record.wanted() > 0) {
+            Some(record) => Ok(Some(Holding { shard: record.shard })),
+            None => Ok(self.checked(self.pieces.has(blob))?.then_some(Holding { shard: None })),
+        }
+    }
+
+    /// Caches a piece that came from another node, unless room is short.
+    pub(crate) fn cache_piece(&self, get: Get, bytes: &[u8]) -> BlobResult<()> {
+        let (free_bytes, disk_bytes) = self.room()?;
+        match (Usage { free_bytes, disk_bytes, ..Usage::default() }).is_short() {
+            true => Ok(()),
+            false => self.checked(self.cache.put((get.blob, get.piece), bytes, unix_ms())),
+        }
+    }
+
+    /// Stores a piece from another node, or the shard of it that `get` names.
+    pub(crate) fn put_copy(
+        &self,
+        get: Get,
+        bytes: &[u8],
+        charge: Option<&Charge>,
+    ) -> BlobResult<()> {
+        let Get { piece, shard, .. } = get;
+        match shard {
+            Some(shard) if is_shard(&shard.key(&piece), bytes) => {
+                self.put_as(shard.key(&piece), bytes, charge)
+            }
+            Some(shard) if piece.kind_of(bytes) == Some(false) => {
+                self.put_as(shard.key(&piece), &shard.of(&piece, bytes)?, charge)
+            }
+            // The caller has checked the hash.
+            Some(_) | None => self.put_as(piece, bytes, charge),
+        }
+    }
+
+    /// Stores a piece, and returns its hash.
     pub(crate) fn put(
         &self,
         bytes: &[u8],
         is_node: bool,
         charge: Option<&Charge>,
     ) -> BlobResult<BlobHash> {
+        let hash = BlobHash::of(bytes, is_node);
+        self.put_as(hash, bytes, charge).map(|()| hash)
+    }
+
+    /// All pieces and shards reach the disk here, from clients and from other nodes.
+    fn put_as(&self, hash: BlobHash, bytes: &[u8], charge: Option<&Charge>) -> BlobResult<()> {
         if bytes.len() > MAX_PIECE_BYTES {
             return Err(BlobError::Invalid(format!("a piece has {MAX_PIECE_BYTES} bytes at most")));
         }
@@ -237,7 +314,6 @@ impl Store {
         if len > self.free_bytes().map_err(|error| self.fault(&error))? {
             return Err(self.fault(&ErrorKind::StorageFull.into()));
         }
-        let hash = BlobHash::of(bytes, is_node);
         let is_stored = self.checked(self.pieces.is_stored(&hash))?;
         let stored = match charge.filter(|_| !is_stored) {
             None => self.checked(self.pieces.put(&hash, bytes, None)).map(drop),
@@ -248,13 +324,58 @@ impl Store {
             }
         };
         self.report_bytes();
-        stored.map(|()| hash)
+        stored
     }
 
-    /// Which of the pieces are here and sound. They are as young as new ones then.
+    /// Which of the pieces are here and sound, a node with all that is below it. They are as young as new ones
+    /// then.
     pub(crate) fn have(&self, pieces: &[BlobHash]) -> BlobResult<Vec<bool>> {
-        let has = |piece| self.pieces.renew(piece).and_then(|()| self.pieces.get(piece));
-        pieces.iter().map(|piece| Ok(self.checked(has(piece))?.is_some())).collect()
+        let has = |hash: &BlobHash| {
+            self.checked(self.pieces.renew(hash))?;
+            let is_whole = || self.is_whole(&Record::new(*hash, 0, BTreeMap::new())) == Ok(true);
+            Ok(self.get(hash)?.is_some_and(|piece| !piece.is_node || is_whole()))
+        };
+        pieces.iter().map(has).collect()
+    }
+
+    /// A value that [`Store::save`] has written; the default if there is none, or while the index is damaged.
+    pub(crate) fn saved<T: DeserializeOwned + Default>(&self, key: &[u8]) -> T {
+        let entry = self.segments.get(key).ok().flatten();
+        entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default()
+    }
+
+    /// Writes a value durably.
+    pub(crate) fn save(&self, key: &[u8], value: &impl Serialize) -> BlobResult<()> {
+        let value = serde_json::to_vec(value).map_err(io::Error::from)?;
+        self.checked(self.segments.set(key, &value, &[]))?;
+        self.sync()
+    }
+
+    pub(crate) fn policies(&self) -> Arc<Policies> {
+        lock(&self.policies).clone()
+    }
+
+    /// Changes the policies, and returns them.
+    pub(crate) fn change_policies(
+        &self,
+        change: impl FnOnce(&mut Policies) -> BlobResult<()>,
+    ) -> BlobResult<Policies> {
+        let _turn = lock_for_disk(&self.changing_policies);
+        let (before, mut now) = (self.policies(), Policies::clone(&self.policies()));
+        change(&mut now)?;
+        if now != *before {
+            self.save(POLICIES, &now)?;
+            *lock(&self.policies) = Arc::new(now.clone());
+        }
+        Ok(now)
+    }
+
+    /// Takes over the policies of another node.
+    pub(crate) fn merge_policies(&self, theirs: &Policies) -> BlobResult<Policies> {
+        self.change_policies(|all| {
+            all.merge(theirs);
+            Ok(())
+        })
     }
 
     pub(crate) fn usage(&self) -> BlobResult<Usage> {
@@ -267,18 +388,28 @@ impl Store {
         let for_teams = self.free_for_teams().map_err(|error| self.fault(&error))?;
         let has_full_share = self.shares.is_any_full(for_teams);
         let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.blob_bytes));
+        let (cache_bytes, policies) = (self.cache.bytes(), self.policies().digest());
+        let (missing_copies, plain_bytes) =
+            (*lock(&self.missing_copies), self.segments.plain_bytes());
         Ok(Usage {
             blobs,
             bytes,
             free_bytes,
             disk_bytes,
             pressure,
-            overflows: self.overflows,
-            moved_blobs: self.moved.blobs.load(Ordering::Relaxed),
-            moved_bytes: self.moved.bytes.load(Ordering::Relaxed),
+            moved_blobs: self.moves.blobs.load(Ordering::Relaxed),
+            moved_bytes: self.moves.bytes.load(Ordering::Relaxed),
+            moving_blobs: self.moves.waiting.load(Ordering::Relaxed),
+            piece_bytes: self.piece_bytes(),
+            cache_bytes,
+            missing_copies,
+            is_passing: self.is_passing,
+            policies,
             has_full_share,
             damaged_blobs: self.damaged_blobs(),
             scrub: self.scrub.status(),
+            is_encrypted: plain_bytes.is_some(),
+            unencrypted_bytes: plain_bytes.unwrap_or_else(|| self.piece_bytes()),
         })
     }
 }

@@ -6,6 +6,8 @@
 //! p · hash       a piece: `PieceMeta`, and its bytes as the body
 //! p · hash · 1   what has happened to the piece since: `PieceState`
 //! s              the state of the scrub, as JSON
+//! y              the policies, as JSON
+//! n              the other nodes of a mesh, as JSON
 //! ```
 
 use std::collections::BTreeMap;
@@ -27,6 +29,10 @@ pub(crate) const RECORD: u8 = b'b';
 pub(crate) const PIECE: u8 = b'p';
 /// The key of the scrub.
 pub(crate) const SCRUB: &[u8] = b"s";
+/// The key of the policies.
+pub(crate) const POLICIES: &[u8] = b"y";
+/// The key of the nodes that this one remembers.
+pub(crate) const ROSTER: &[u8] = b"n";
 
 /// The key of a record or a piece.
 pub(crate) fn key(kind: u8, hash: &BlobHash) -> Vec<u8> {
@@ -70,7 +76,7 @@ impl Change {
 pub(crate) struct Totals {
     /// Blobs that have a name.
     pub(crate) blobs: u64,
-    /// Bytes of their data.
+    /// Bytes of their pieces or shards. Pieces that blobs share count for each.
     pub(crate) blob_bytes: u64,
     /// How many of them are damaged here, in each placement group that has some.
     pub(crate) damaged: BTreeMap<u32, u64>,
@@ -92,7 +98,7 @@ impl Totals {
                 change.apply_at(&mut self.digests, hash.group(), record.digest());
                 if record.wanted() > 0 {
                     change.apply(&mut self.blobs, 1);
-                    change.apply(&mut self.blob_bytes, record.bytes);
+                    change.apply(&mut self.blob_bytes, record.stored_bytes);
                     change.apply_at(&mut self.damaged, hash.group(), record.is_damaged.into());
                 }
             }

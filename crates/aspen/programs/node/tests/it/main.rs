@@ -2,6 +2,7 @@
 //! what must be refused.
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
+mod blob_encryption;
 mod blob_shares;
 mod blobs;
 mod cli;

@@ -101,6 +101,6 @@ fn the_only_member_with_a_blob_is_not_replaced_by_mistake() {
     until("the refusal", || {
         let refused = cli.run(&["cluster", "change-membership", &ids[0], &ids[1], &ids[2]]);
         assert_eq!(refused.code, 1, "{}", refused.stderr);
-        refused.stderr.contains("only on nodes that would leave").then_some(())
+        refused.stderr.contains("would be lost with the nodes that leave").then_some(())
     });
 }

@@ -250,7 +250,7 @@ pub(crate) async fn send(
     let first = timeout(S3_READ_PATIENCE, pieces.recv()).await.map_err(|_| late())?;
     let first = first.transpose().map_err(|error| match error {
         // All members have answered, so waiting does not help.
-        BlobError::NotFound(_) | BlobError::Malformed(_) => {
+        BlobError::NotFound(_) | BlobError::Incomplete(_) | BlobError::Malformed(_) => {
             s3_error!(InternalError, "the object's contents are lost: {error}")
         }
         error => s3_error!(ServiceUnavailable, "cannot read the object's contents now: {error}"),

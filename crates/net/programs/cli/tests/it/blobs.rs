@@ -21,6 +21,41 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
+fn an_encrypted_node_starts_only_with_its_key_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let [data, key, inside, file] =
+        ["data", "key", "data/key", "file"].map(|name| folder.join(name));
+    let start =
+        ["--identity", "0", "node", "start", "--listen", "127.0.0.1:0", "--data-dir", text(&data)];
+    let with = |key| [&start[..], &["--blob-key-file", text(key)]].concat();
+    assert_eq!(run(folder, &with(&inside)).status.code(), Some(2));
+    let node = Running::spawn(&mut command(folder, &with(&key)));
+    std::fs::write(&file, "a text").unwrap();
+    answer(folder, &["--node", "0", "blob", "put", text(&file)]);
+    assert_eq!(answer(folder, &["--node", "0", "blob", "status"])[0]["is_encrypted"], true);
+    assert_eq!(node.end("-TERM"), Some(0));
+    assert_eq!(run(folder, &start).status.code(), Some(1));
+    assert_eq!(Running::spawn(&mut command(folder, &with(&key))).end("-TERM"), Some(0));
+}
+
+#[test]
+fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _nodes = three(folder);
+    let refusal = |words: &[&str]| {
+        let output = run(folder, &[&["--node", "0", "blob"], words].concat());
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    assert!(refusal(&["policy", "a/", "--erasure", "4+2"]).contains("needs 6 machines"));
+    assert!(refusal(&["policy", "a/", "--remove"]).contains("no policy"));
+    let status = answer(folder, &["--node", "0", "blob", "status"]);
+    assert!(refusal(&["forget", status[0]["node"].as_str().unwrap()]).contains("still lists"));
+}
+
+#[test]
 fn a_file_survives_the_node_that_took_it() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use net_blobs::BlobHash;
+use net_blobs::{BlobHash, Erasure};
 
 use crate::input::parse_duration;
 
@@ -101,11 +101,39 @@ Examples:
         #[arg(long)]
         wait: bool,
     },
-    /// Show how much each node stores, the space on its disk, damaged copies, and its last scrub
+    /// Store old blobs as Reed-Solomon shards, which take less space than three copies; or list the policies
+    ///
+    /// With 4+2, six machines each store a quarter of a blob, and any two of them may be lost. A policy applies
+    /// to a blob of 64 KiB or more if each of its names has one. All S3 objects have the name "s3". Without the
+    /// policy, the blobs get whole copies again.
+    #[command(after_help = "\
+Examples:
+  net-mesh blob policy archive/ --erasure 4+2 --after 7days
+  net-mesh blob policy                          list the policies
+  net-mesh blob policy archive/ --remove")]
+    Policy(PolicyOptions),
+    /// Show for each node what it stores, its free space, missing and damaged copies, its cache, its moves, and
+    /// its last scrub
     #[command(after_help = "\
 Examples:
   net-mesh blob status")]
     Status,
+}
+
+/// What `blob policy` takes.
+#[derive(Debug, Args)]
+pub struct PolicyOptions {
+    /// How the names of the blobs begin; "" for all. The longest prefix counts
+    pub prefix: Option<String>,
+    /// Data shards and parity shards
+    #[arg(long, value_name = "DATA+PARITY", requires = "prefix")]
+    pub erasure: Option<Erasure>,
+    /// Time after a blob was last stored or pinned [default: 7days]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "erasure", conflicts_with = "remove")]
+    pub after: Option<Duration>,
+    /// Remove the policy
+    #[arg(long, requires = "prefix", conflicts_with = "erasure")]
+    pub remove: bool,
 }
 
 /// What `blob put` takes.

@@ -43,12 +43,16 @@ pub(super) async fn run(
     }
     let usages = watch(printer, progress, wait(blobs, progress)).await?;
     faults.extend(usages.iter().filter_map(|(node, usage)| Some((*node, usage.clone().err()?))));
-    let is_damaged = usages.values().flatten().any(|usage| usage.damaged_blobs > 0);
-    let mut damaged = if is_damaged { blobs.list().await?.0 } else { Vec::new() };
-    damaged.retain(|blob| !blob.damaged.is_empty());
+    // Shards may be too few although each is sound.
+    let may_be_lost = |usage: &Usage| usage.damaged_blobs > 0 || usage.policies != 0;
+    let is_doubtful = usages.values().flatten().any(may_be_lost);
+    let mut damaged = if is_doubtful { blobs.list().await?.0 } else { Vec::new() };
+    damaged.retain(|blob| !blob.damaged.is_empty() || !blob.is_readable_from(|_| true));
     // A silent node may have a sound copy.
-    let lost: Vec<_> =
-        damaged.iter().filter(|blob| blob.nodes.is_empty() && faults.is_empty()).collect();
+    let lost: Vec<_> = damaged
+        .iter()
+        .filter(|blob| !blob.is_readable_from(|_| true) && faults.is_empty())
+        .collect();
     let row = |(node, usage): (&NodeId, &Result<Usage, BlobError>)| match (faults.get(node), usage)
     {
         (Some(error), _) | (None, Err(error)) => fault(*node, error),
@@ -58,7 +62,7 @@ pub(super) async fn run(
             "bytes": scrub.bytes,
             "damaged": scrub.damaged,
             "repaired": scrub.repaired,
-            "lost": lost.iter().filter(|blob| blob.damaged.contains(&node.0)).count(),
+            "lost": lost.iter().filter(|blob| blob.damaged.contains(&node.0) || blob.nodes.contains(&node.0)).count(),
         }),
     };
     let rows: Value = usages.iter().map(row).collect();
@@ -77,7 +81,7 @@ pub(super) async fn run(
              their logs say why they cannot"
         ))),
         (count, _) => Err(Failure::other(format!(
-            "{count} blobs are lost: no node has a sound copy. Store them again, or release them with \
+            "{count} blobs are lost: no node has a sound copy, and too few have sound shards. Store them again, or release them with \
              \"blob unpin\":{}",
             lost.iter().map(line).collect::<String>()
         ))),

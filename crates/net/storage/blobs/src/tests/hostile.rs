@@ -10,7 +10,7 @@ use net_node::{
     RpcSender, Served,
 };
 
-use crate::protocol::{BLOBS, BlobResult, Collect, Get, HOLD, STORAGE, Step, StoreCopy};
+use crate::protocol::{BLOBS, BlobResult, Collect, Get, HOLD, Holding, STORAGE, Step, StoreCopy};
 use crate::record::{Name, Record};
 use crate::records::Kept;
 use crate::store::Store;
@@ -34,13 +34,13 @@ fn lie(node: &MeshNode) -> [Served; 2] {
         steps.send(&Ok(Step::Held(vec![0]))).await.map_err(RpcFailure::internal)
     };
     let storage = node.service(STORAGE).server_stream(HOLD, hold).start().unwrap();
-    let have = |_: CallContext, pieces: Vec<BlobHash>| async move {
-        Ok::<BlobResult<Vec<bool>>, RpcFailure>(Ok(vec![true; pieces.len()]))
+    let locate = |_: CallContext, _: BlobHash| async move {
+        Ok::<BlobResult<_>, RpcFailure>(Ok(Some(Holding { shard: None })))
     };
     let get = |_: CallContext, _: Get| async move {
         Ok::<BlobResult<Option<Bytes>>, RpcFailure>(Ok(Some(Bytes::from_static(b"wrong"))))
     };
-    let others = node.service(BLOBS).unary("have", have).unary("get", get).unlisted();
+    let others = node.service(BLOBS).unary("locate", locate).unary("get", get).unlisted();
     [storage, others.start().unwrap()]
 }
 
@@ -83,7 +83,7 @@ async fn wrong_bytes_never_reach_a_reader() {
 #[test]
 fn a_tree_that_names_itself_thousands_of_times_is_read_once() {
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::open(NodeId(1), folder.path(), None, None, false).unwrap();
+    let store = Store::open(NodeId(1), folder.path(), &crate::StorageOptions::default()).unwrap();
     store.put(b"a", false, None).unwrap();
     let mut part = Part { hash: BlobHash::of(b"a", false), bytes: 1, is_node: false };
     for _ in 0..4 {
@@ -93,15 +93,7 @@ fn a_tree_that_names_itself_thousands_of_times_is_read_once() {
     }
     let name = Name { replicas: 1, changed_ms: 1 };
     let names = BTreeMap::from([("n".to_owned(), name)]);
-    let record = Record {
-        hash: part.hash,
-        bytes: part.bytes,
-        is_folder: false,
-        is_data: true,
-        names,
-        team: None,
-        is_damaged: false,
-    };
+    let record = Record { is_data: true, ..Record::new(part.hash, part.bytes, names) };
     assert_eq!(store.keep(&record).unwrap(), Kept::Now);
     assert_eq!(store.keep(&record).unwrap(), Kept::Before);
     let record = store.record(&part.hash).unwrap().unwrap();
@@ -112,7 +104,7 @@ fn a_tree_that_names_itself_thousands_of_times_is_read_once() {
 
     // A cut index costs nothing.
     std::fs::write(folder.path().join("manifest"), "{").unwrap();
-    let store = Store::open(NodeId(1), folder.path(), None, None, false).unwrap();
+    let store = Store::open(NodeId(1), folder.path(), &crate::StorageOptions::default()).unwrap();
     assert_eq!(store.record(&part.hash).unwrap(), Some(record));
     let empty = vec![Part { bytes: 0, ..part }; 2];
     let node = Node { kind: NodeKind::Data, children: empty };

@@ -1,8 +1,9 @@
 //! What nodes of other versions send and expect. MessagePack has the same names as JSON.
 
+use crate::policy::Policies;
 use crate::protocol::{
-    BlobInfo, BlobResult, Collect, Collected, Get, Keep, Listed, NodeResults, Put, Release, Step,
-    StoreCopy, Upload, Usage,
+    BlobInfo, BlobResult, Collect, Collected, Get, Keep, Leave, Listed, NodeResults, Put, Release,
+    Step, StoreCopy, Upload, Usage,
 };
 use crate::record::Record;
 use crate::{BlobError, BlobHash};
@@ -27,6 +28,7 @@ fn with_hash(text: &str) -> String {
 fn messages_keep_their_form() {
     let record = r##"{"hash":#,"bytes":9,"is_folder":false,"is_data":true,"names":{"a":{"replicas":3,"changed_ms":5}}}"##;
     let info = r##"{"hash":#,"bytes":9,"is_folder":true,"names":{"a":3},"nodes":[1,2]}"##;
+    let shard = r#"{"code":{"data":4,"parity":2},"index":5}"#;
     pinned! {
         Put: r#"{"is_node":true,"bytes":[1,2]}"#;
         Get: &with_hash(r##"{"blob":#,"piece":#,"is_routed":true}"##);
@@ -38,7 +40,7 @@ fn messages_keep_their_form() {
         Release: &with_hash(r##"{"blob":#,"name":"a","before_ms":null,"now_ms":5}"##);
         Collect: r#"{"age_ms":5,"is_dry":false}"#;
         NodeResults<Collected>: r#"[[1,{"Ok":{"pieces":2,"bytes":9}}]]"#;
-        Usage: r#"{"blobs":1,"bytes":2,"free_bytes":3,"disk_bytes":4,"pressure":"Low","overflows":true,"moved_blobs":5,"moved_bytes":6}"#;
+        Usage: r#"{"blobs":1,"bytes":2,"free_bytes":3,"disk_bytes":4,"pressure":"Low","moved_blobs":5,"moved_bytes":6}"#;
         Listed: &with_hash(&format!(r##"{{"blobs":[{info}],"next":#,"silent":[4]}}"##));
         BlobResult<BlobInfo>: &with_hash(&format!(r##"{{"Ok":{info}}}"##));
         Vec<BlobHash>: &with_hash("[#]");
@@ -57,6 +59,9 @@ fn messages_keep_their_form() {
         Put: r#"{"is_node":true,"bytes":[1,2],"team":"a"}"#;
         Keep: &with_hash(r##"{"blob":#,"name":"a","replicas":3,"team":"a"}"##);
         BlobError: r#"{"ShareFull":{"team":"a","node":"b","used_bytes":1,"free_bytes":2}}"#;
+        Get: &with_hash(&format!(r##"{{"blob":#,"piece":#,"is_routed":false,"shard":{shard}}}"##));
+        Leave: &with_hash(&format!(r#"{{"record":{record},"layout":{{"Copies":3}},"others":[1],"into":{shard}}}"#));
+        Policies: r#"{"a/":{"changed_ms":5,"policy":{"erasure":{"data":4,"parity":2},"after_ms":9}}}"#;
         BlobError: r#"{"DiskFull":"a"}"#;
         BlobError: r#"{"Storage":"a"}"#;
         BlobError: r#"{"Unreachable":"a"}"#;

@@ -4,3 +4,7 @@
 mod hostile;
 mod messages;
 mod model;
+mod moves;
+mod rig;
+mod shards;
+mod simulation;

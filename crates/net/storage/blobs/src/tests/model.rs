@@ -73,8 +73,10 @@ impl Model {
 
     fn open(&mut self, at: usize) {
         self.stores[at] = None;
-        self.stores[at] =
-            Some(Store::open(NodeId(at as u64), &self.place(at), None, None, false).unwrap());
+        self.stores[at] = Some(
+            Store::open(NodeId(at as u64), &self.place(at), &crate::StorageOptions::default())
+                .unwrap(),
+        );
     }
 
     fn store(&self, at: usize) -> &Store {
@@ -108,15 +110,7 @@ impl Model {
         let state = Name { replicas: wanted, changed_ms: self.now_ms };
         let name = format!("n{}", self.random.below(3));
         let names = BTreeMap::from([(name, state)]);
-        let record = Record {
-            hash: root.hash,
-            bytes: root.bytes,
-            is_folder: false,
-            is_data: false,
-            names,
-            team: None,
-            is_damaged: false,
-        };
+        let record = Record::new(root.hash, root.bytes, names);
         assert!(self.hold(at, &record));
         let mut held = vec![at];
         for other in (0..STORES).filter(|other| *other != at).take(wanted - 1) {
@@ -151,7 +145,7 @@ impl Model {
         let Some((target, from)) = target.zip(holders.first().copied()) else { return };
         let record = self.store(from).record(&blob).unwrap().unwrap();
         assert!(self.hold(target, &record));
-        assert!(self.store(from).forget(&record).unwrap());
+        assert!(self.store(from).depart(&record, None).unwrap());
         let holders = self.confirmed.get_mut(&blob).unwrap();
         holders[0] = target;
         holders.sort_unstable();

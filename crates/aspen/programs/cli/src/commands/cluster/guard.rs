@@ -20,8 +20,8 @@ use crate::outcome::{Exit, Failure};
 
 /// Fewest voters of which one can fail.
 const SAFE_VOTERS: usize = 3;
-/// Time to list the logs or the blobs.
-const LISTING_TIME: Duration = Duration::from_secs(10);
+/// Members that have a blob, unless its owner has chosen otherwise.
+const USUAL_COPIES: usize = 3;
 /// Time for a member to give a sign of life.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
@@ -69,16 +69,24 @@ pub(super) async fn data(
     blobs.and(logs)
 }
 
-/// Refuses to remove all members that have a blob, such as a file or the commits of a repository.
+/// Refuses to remove members without which a blob cannot be read, such as a file or the commits of a
+/// repository.
 async fn blobs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
-    let listed = async { ClusterBlobs::open(client, Rights::Manage).await.ok()?.list().await.ok() };
-    let Ok(Some((blobs, _))) = timeout(LISTING_TIME, listed).await else { return Ok(()) };
-    let is_lost =
-        |nodes: &[u64]| !nodes.is_empty() && !nodes.iter().any(|node| left.contains(node));
-    let mut lost = blobs.iter().filter(|blob| is_lost(&blob.nodes));
+    let opened = ClusterBlobs::open(client, Rights::Manage).await;
+    let listed = opened.map_err(|error| unsure("blobs", &error))?.list().await;
+    let (blobs, silent) = listed.map_err(|error| unsure("blobs", &error))?;
+    // The blobs of silent nodes are not listed, and may return with them.
+    let silent_leave = silent.iter().any(|node| !left.contains(&node.0));
+    if silent_leave && silent.len() >= USUAL_COPIES {
+        return Err(unsure("blobs", &format!("{} members do not answer", silent.len())));
+    }
+    let mut lost = blobs.iter().filter(|blob| {
+        !blob.is_readable_from(|node| left.contains(&node.0))
+            && (silent_leave || blob.is_readable_from(|_| true))
+    });
     let Some(first) = lost.next() else { return Ok(()) };
     Err(refusal(&format!(
-        "{} blobs (files, commits or large values) are only on nodes that would leave. Wait until new members have \
+        "{} blobs (files, commits or large values) would be lost with the nodes that leave. Wait until new members have \
          copied them, and remove one node after the other; \"aspen-cli blob show {}\" lists the nodes of one",
         1 + lost.count(),
         first.hash
@@ -87,12 +95,9 @@ async fn blobs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
 
 /// Refuses to remove members that have most replicas of a log: its events would be lost with them.
 async fn logs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
-    let listed = async {
-        let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await.ok()?;
-        logs.list_known().await.ok()
-    };
-    // Logs that do not answer do not prevent a repair.
-    let Ok(Some((logs, _))) = timeout(LISTING_TIME, listed).await else { return Ok(()) };
+    let opened = ClusterLogs::open(client, vec![Intent::Operate {}]).await;
+    let listed = opened.map_err(|error| unsure("logs", &error))?.list_known().await;
+    let (logs, _) = listed.map_err(|error| unsure("logs", &error))?;
     let manifests = logs.iter().map(|log| &log.manifest);
     let lost = manifests.filter(|log| is_lost(&log.members, left)).map(|log| log.name.as_str());
     match lost.collect::<Vec<_>>()[..] {
@@ -108,6 +113,10 @@ async fn logs(client: &Client, left: &BTreeSet<u64>) -> Result<(), Failure> {
 /// Whether fewer than a majority of the replicas are on nodes that are left.
 fn is_lost(replicas: &[u64], left: &BTreeSet<u64>) -> bool {
     2 * replicas.iter().filter(|node| left.contains(node)).count() <= replicas.len()
+}
+
+fn unsure(what: &str, why: &dyn std::fmt::Display) -> Failure {
+    refusal(&format!("cannot tell whether {what} would be lost ({why})"))
 }
 
 pub(super) fn refusal(text: &str) -> Failure {

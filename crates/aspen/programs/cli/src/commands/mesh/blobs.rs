@@ -24,6 +24,7 @@ fn rights(command: &BlobCommand) -> Rights {
         | BlobCommand::Unpin { .. }
         | BlobCommand::Gc { .. }
         | BlobCommand::Scrub { .. }
+        | BlobCommand::Policy(_)
         | BlobCommand::Status => Rights::Manage,
     }
 }

@@ -1,0 +1,217 @@
+//! Makes copies and shards of blobs, and gives them up.
+//!
+//! Invariant: a node gives its copy up only after enough others have vouched for theirs, and it vouches for
+//! nothing meanwhile. So of two nodes that rely on each other's copy, at least one keeps its own.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, iter};
+use futures_util::{StreamExt, TryStreamExt};
+use net_node::NodeId;
+use net_placement::Standing;
+use net_types::lock;
+
+use crate::layout::Holder;
+use crate::limits::MOVE_BYTES_PER_SECOND;
+use crate::peers::Peers;
+use crate::protocol::{BlobResult, Get, Holding, Leave, StoreCopy};
+use crate::record::Record;
+use crate::records::Kept;
+use crate::store::Store;
+use crate::{BlobError, BlobHash, Pressure};
+
+/// Copies for which also nodes are tried that did not answer lately.
+const SAFE_COPIES: usize = 2;
+/// Pieces that are copied at once.
+const PARALLEL: usize = 4;
+/// Looks at a blob that finds ever more missing pieces, before the copy is given up.
+const MAX_LOOKS: usize = 1_024;
+/// A small piece counts as so many bytes for the pace of a move, since it costs a sync.
+const LEAST_PACED_BYTES: u64 = 64 << 10;
+
+/// The blobs that this node is about to give up.
+pub(crate) type Leaving = Arc<Mutex<HashSet<BlobHash>>>;
+
+/// Keeps a blob in [`Leaving`].
+struct Departure(Leaving, BlobHash);
+
+impl Drop for Departure {
+    fn drop(&mut self) {
+        lock(&self.0).remove(&self.1);
+    }
+}
+
+impl Peers {
+    /// Copies a piece of a blob, or the record's shard of it. Returns the bytes that came from other nodes.
+    async fn copy_piece(&self, record: &Record, piece: BlobHash) -> BlobResult<u64> {
+        let Record { hash: blob, shard, .. } = *record;
+        let get = Get { blob, piece, is_routed: false, shard };
+        let local = match shard {
+            Some(_) => self.store.run(move |store| store.piece_or_shard(get)).await?,
+            None => None,
+        };
+        let bytes = match local {
+            Some(bytes) => bytes,
+            None => self.fetch(blob, piece, shard).await?,
+        };
+        let (len, charge) = (bytes.len() as u64, self.charge_for(record));
+        self.store.run(move |store| store.put_copy(get, &bytes, charge.as_ref())).await?;
+        Ok(len)
+    }
+
+    /// Copies what is missing here of a blob, and records it. Counts the bytes that were copied.
+    pub(crate) async fn complete(&self, record: &Record, copied: &AtomicU64) -> BlobResult<()> {
+        self.complete_at(record, copied, false).await
+    }
+
+    async fn complete_at(
+        &self,
+        record: &Record,
+        copied: &AtomicU64,
+        is_paced: bool,
+    ) -> BlobResult<()> {
+        let mut before = Vec::new();
+        for _ in 0..MAX_LOOKS {
+            let to_keep = record.clone();
+            let Kept::Missing(missing) = self.store.run(move |store| store.keep(&to_keep)).await?
+            else {
+                return Ok(());
+            };
+            // The tree calls a node data, or the other way round.
+            if missing == before && record.shard.is_some() {
+                return Err(BlobError::Malformed(record.hash));
+            }
+            before.clone_from(&missing);
+            let mut seen = HashSet::new();
+            let copies = iter(missing.into_iter().filter(move |piece| seen.insert(*piece)));
+            let copies = copies.map(|piece| async move {
+                let len = self.copy_piece(record, piece).await?;
+                copied.fetch_add(len, Ordering::Relaxed);
+                if is_paced {
+                    let us = len.max(LEAST_PACED_BYTES) * 1_000_000 / MOVE_BYTES_PER_SECOND;
+                    tokio::time::sleep(Duration::from_micros(us)).await;
+                }
+                Ok::<(), BlobError>(())
+            });
+            let copies = copies.buffer_unordered(if is_paced { 1 } else { PARALLEL });
+            copies.try_for_each(|()| std::future::ready(Ok(()))).await?;
+        }
+        Err(BlobError::Incomplete(record.hash))
+    }
+
+    /// Does what another node asked for with [`Peers::hold_at`].
+    pub(crate) async fn hold(&self, hold: StoreCopy, copied: &AtomicU64) -> BlobResult<Vec<u64>> {
+        let StoreCopy { record, from, is_urgent, is_move } = hold;
+        record.check()?;
+        let from = from.into_iter().map(NodeId).filter(|node| *node != self.own());
+        self.note_holders(record.hash, from.map(|node| Holder { node, shard: None }).collect());
+        if !is_urgent && self.store.run(|store| store.pressure()).await? == Pressure::Full {
+            return Err(BlobError::DiskFull(self.own().to_string()));
+        }
+        if is_move {
+            // Another node will rely on the pieces that are here already, so they are read.
+            let record = record.clone();
+            let read = move |store: &Store| {
+                store.walk(&record, &mut |key| Ok(store.pieces.get(key)?.is_some()))
+            };
+            self.store.run(read).await?;
+        }
+        self.complete_at(&record, copied, is_move).await.map(|()| vec![self.own().0])
+    }
+
+    /// Has as many nodes store a blob as its names ask for, once this node has it. Returns all that have it
+    /// then, and why others do not.
+    pub(crate) async fn spread(
+        &self,
+        record: &Record,
+        copied: &AtomicU64,
+    ) -> (Vec<NodeId>, Option<BlobError>) {
+        let (mut topology, mut doubtful) = (self.topology(), self.doubtful());
+        let (mut held, mut chosen) = (vec![self.own()], vec![self.own()]);
+        let (mut copying, mut last) = (FuturesUnordered::new(), None);
+        loop {
+            while chosen.len() < record.wanted()
+                && let Some(node) = topology.next(&record.hash.0, &chosen, |_| true)
+            {
+                let is_urgent = topology.nodes[&node].standing == Standing::Full;
+                let (record, from) = (record.clone(), vec![self.own().0]);
+                let hold = StoreCopy { record, from, is_urgent, is_move: false };
+                chosen.push(node);
+                copying.push(
+                    async move { (node, is_urgent, self.hold_at(node, &hold, copied).await) },
+                );
+            }
+            let (nodes, standing) = match copying.next().await {
+                Some((node, _, Ok(()))) => {
+                    held.push(node);
+                    continue;
+                }
+                // It is asked again once all others were.
+                Some((node, false, Err(BlobError::DiskFull(_)))) => (vec![node], Standing::Full),
+                Some((node, _, Err(error))) => {
+                    last = Some(error);
+                    (vec![node], Standing::Closed)
+                }
+                // A blob on one node is lost with its disk.
+                None if held.len() < record.wanted().min(SAFE_COPIES) && !doubtful.is_empty() => {
+                    doubtful.retain(|node| !held.contains(node));
+                    (std::mem::take(&mut doubtful), Standing::Steady)
+                }
+                None => return (held, last),
+            };
+            for node in nodes {
+                chosen.retain(|other| *other != node);
+                topology.nodes.entry(node).and_modify(|it| it.standing = standing);
+            }
+        }
+    }
+
+    /// Tells a node that wants to give a blob up what this node keeps of it. Takes over its names first.
+    pub(crate) async fn vouch(&self, theirs: Record) -> BlobResult<Option<Holding>> {
+        // Before the record is read: the other order would miss a departure that ends in between.
+        if lock(&self.leaving).contains(&theirs.hash) {
+            return Ok(None);
+        }
+        let vouch = move |store: &Store| {
+            store.merge(&theirs)?;
+            let own = store.record(&theirs.hash)?.filter(Record::is_copy);
+            store.sync().map(|()| own.map(|own| Holding { shard: own.shard }))
+        };
+        self.store.run(vouch).await
+    }
+
+    /// Gives this node's copy or shard of a blob up, if the layout is complete without it. Returns whether it
+    /// did.
+    pub(crate) async fn leave(&self, leave: Leave) -> BlobResult<bool> {
+        let Leave { record, layout, others, into } = leave;
+        let blob = record.hash;
+        if !lock(&self.leaving).insert(blob) {
+            return Ok(false);
+        }
+        let departure = Departure(self.leaving.clone(), blob);
+        let own = self.store.run(move |store| store.record(&blob)).await?.filter(Record::is_copy);
+        // A name that the caller has not seen may ask for another layout.
+        let Some(own) = own.filter(|own| !record.clone().merge(own)) else { return Ok(false) };
+        let others =
+            self.nodes().into_iter().filter(|it| *it != self.own() && others.contains(&it.0));
+        let answers = self.ask_each::<_, Option<Holding>>(others.collect(), "vouch", &record).await;
+        let holder = |(node, answer): (u64, BlobResult<Option<Holding>>)| {
+            Some(Holder { node: NodeId(node), shard: answer.ok()??.shard })
+        };
+        let mut left: Vec<Holder> = answers.into_iter().filter_map(holder).collect();
+        let is_duplicate = own.shard.is_some() && left.iter().any(|it| it.shard == own.shard);
+        left.extend(into.map(|shard| Holder { node: self.own(), shard: Some(shard) }));
+        if !is_duplicate && layout.useful(&left).len() < layout.needed().max(1) {
+            return Ok(false);
+        }
+        let depart = move |store: &Store| {
+            // It lasts until the record has changed, even if the caller hangs up.
+            let _departure = departure;
+            store.depart(&own, into)
+        };
+        self.store.run(depart).await
+    }
+}

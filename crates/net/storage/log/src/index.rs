@@ -182,6 +182,12 @@ impl Index {
         }
     }
 
+    /// The index of the last entry in this segment or an earlier one; of the first entry if there is none.
+    pub(crate) fn last_up_to(&self, sequence: u64) -> u64 {
+        let count = self.positions.partition_point(|at| u64::from(at.sequence) <= sequence);
+        self.range().start + count.saturating_sub(1) as u64
+    }
+
     /// The oldest segment that holds an entry.
     pub(crate) fn oldest_sequence(&self) -> Option<u32> {
         self.positions.front().map(|position| position.sequence)

@@ -56,7 +56,9 @@ impl<D> Shared<D> {
             (Ok(()), Some(error)) => (Soundness::Flipped, error),
             (Err(LogError::Io(error)), _) if !is_loss(&error) => return Err(error),
             (Err(LogError::Io(_)), _) => {
-                let (what, from) = ("the file is missing, cut off or unreadable", 0);
+                // Another replica can help only if it has the last entry of this segment.
+                let from = state.index.last_up_to(sequence);
+                let what = "the file is missing, cut off or unreadable";
                 (Soundness::Damaged, LogError::Corrupt { sequence, offset: 0, what, from })
             }
             (Err(error), _) => (Soundness::Damaged, error),

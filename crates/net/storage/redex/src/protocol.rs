@@ -174,6 +174,9 @@ pub(crate) struct FoundEntries {
     /// Node id of the log's leader, if the node knows one.
     pub(crate) leader: Option<u64>,
     pub(crate) entries: Vec<RawEntry>,
+    /// Whether the node knows that its replica is damaged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_damaged: bool,
 }
 
 /// An entry as the log stores it.

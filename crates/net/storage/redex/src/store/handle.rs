@@ -112,7 +112,7 @@ impl From<LogError> for OpenError {
 
 /// A replica that runs.
 pub(crate) struct ReplicaHandle {
-    place: PathBuf,
+    pub(super) place: PathBuf,
     own: NodeId,
     pub(super) log: Log<Done>,
     inputs: mpsc::Sender<Input>,

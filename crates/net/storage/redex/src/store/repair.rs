@@ -3,8 +3,9 @@
 //! The other replicas may be damaged too, so members read entries for each other from files that do not open.
 //! What is damaged and how entries fit is up to [`net_log`].
 //!
-//! Invariants: a replica is given up only if it cannot be fixed and another one leads the log; a replica that
-//! runs is stopped only once another one has shown that it has the damaged entry.
+//! Invariants: a replica is given up only if it cannot be fixed and a sound one leads the log, or has all
+//! that it has committed; a replica that runs is stopped only once another one has shown that it has the
+//! damaged entry.
 
 use std::ops::Range;
 use std::path::Path;
@@ -12,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use net_disk::FsDisk;
-use net_log::{EntryId, Hole, LogEntry, LogError, RecordKind, fill, read_damaged};
+use net_log::{EntryId, Hole, Known, LogEntry, LogError, RecordKind, fill, read_damaged};
 use net_node::NodeId;
 use net_types::{Backoff, lock};
 use tokio::sync::Semaphore;
@@ -68,25 +69,41 @@ impl Need {
 #[derive(Default)]
 struct Found {
     entries: Vec<LogEntry>,
+    /// The replicas that have answered, and know of no damage.
     answered: Vec<NodeId>,
     leader: Option<NodeId>,
 }
 
 impl Found {
-    /// Whether another replica leads the log, and has answered.
+    /// Whether a sound replica leads the log, and has answered.
     fn is_led(&self) -> bool {
         self.leader.is_some_and(|leader| self.answered.contains(&leader))
     }
 
     /// Takes the entries that continue those that are there. Returns whether there were any.
     fn add(&mut self, from: NodeId, first: u64, answer: FoundEntries) -> bool {
-        self.answered.push(from);
+        self.answered.extend((!answer.is_damaged).then_some(from));
         self.leader = answer.leader.map(NodeId).or(self.leader);
         let before = self.entries.len();
         let entries = answer.entries.into_iter().map_while(RawEntry::decode);
         let next = (first..).zip(entries).take_while(|(index, entry)| entry.id.index == *index);
         self.entries.extend(next.map(|(_, entry)| entry));
         self.entries.len() > before
+    }
+}
+
+impl ReplicaHandle {
+    /// Stops a replica, and writes down what it has. Otherwise it could open again without its newest events.
+    pub(super) async fn stop_for_repair(&self) {
+        self.stop().await;
+        let (place, log) = (self.place.clone(), self.log.clone());
+        let note = move || {
+            let next = files::read_known(&place)?.next.max(log.settled());
+            files::write_known(&place, Known { opening: log.opening(), next })
+        };
+        if let Err(error) = apart(move || Ok(note().map_err(LogError::Io)?)).await {
+            tracing::warn!(target: "net::logs", %error, "cannot note what a damaged log has");
+        }
     }
 }
 
@@ -133,13 +150,19 @@ pub(super) async fn repair(store: Weak<Store>, id: LogId) {
     let (mut need, mut attempt, mut fault) = (Need::Inspection, 0, None);
     // Attempts for this need in which a leader has answered.
     let mut led = 0;
+    // The last entry that the replica had committed, if it ran until this repair stopped it.
+    let mut committed = None;
     loop {
         let Some(store) = store.upgrade() else { return };
         let Some(held) = store.get(&id) else { return };
         let next = match &*held {
-            Held::Running(handle) => store.close_damaged(&held, handle, attempt).await,
+            Held::Running(handle) => {
+                let next = store.close_damaged(&held, handle, attempt).await;
+                committed = handle.log.committed();
+                next
+            }
             Held::Damaged(manifest, ..) => {
-                store.fix(&held, manifest, &need, (attempt, &mut led)).await
+                store.fix(&held, manifest, (&need, committed), (attempt, &mut led)).await
             }
             Held::Moved(..) => return,
         };
@@ -201,7 +224,7 @@ impl Store {
         if !found.entries.is_empty() {
             let _turn = self.changing.lock().await;
             if self.is_current(held) {
-                handle.stop().await;
+                handle.stop_for_repair().await;
                 self.list_damaged(held, fault);
             }
         }
@@ -214,7 +237,7 @@ impl Store {
         &self,
         held: &Arc<Held>,
         manifest: &Manifest,
-        need: &Need,
+        (need, committed): (&Need, Option<EntryId>),
         (attempt, led): (u32, &mut usize),
     ) -> Option<Need> {
         self.shared.peers.keep(manifest.members());
@@ -240,7 +263,10 @@ impl Store {
         // Attempts from before there was a leader do not count: the replica with the entries was away.
         *led = if found.is_led() { *led + 1 } else { 0 };
         let is_tried = matches!(need, Need::Leader(_)) || *led >= manifest.members.len();
-        if next.as_ref() != Some(need) || !found.is_led() || !is_tried || !self.is_current(held) {
+        // With most replicas damaged there is no leader to wait for.
+        let is_safe = found.is_led()
+            || matches!(need, Need::Leader(_)) && self.has_sound_copy(manifest, committed).await;
+        if next.as_ref() != Some(need) || !is_safe || !is_tried || !self.is_current(held) {
             return next;
         }
         let fault = held.fault().unwrap_or_default();
@@ -248,6 +274,21 @@ impl Store {
             tracing::error!(target: "net::logs", log = %manifest.name, %error, "cannot get a log again");
         }
         None
+    }
+
+    /// Whether another replica knows of no damage, and has the log up to an entry.
+    async fn has_sound_copy(&self, manifest: &Manifest, last: Option<EntryId>) -> bool {
+        let Some(last) = last else { return false };
+        let wanted =
+            Entries { log_id: manifest.id.clone(), from: last.index, until: last.index + 1 };
+        for member in manifest.members().filter(|member| *member != self.own) {
+            let Ok(answer) = self.shared.peers.entries(member, &wanted).await else { continue };
+            let has = |entry: &RawEntry| (entry.term, entry.index) == (last.term, last.index);
+            if !answer.is_damaged && answer.entries.iter().any(has) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Fixes the files of a damaged log, and starts it once they are whole.
@@ -325,7 +366,7 @@ impl Store {
                 false => Vec::new(),
             };
             let entries = entries.into_iter().map(RawEntry::encode).collect();
-            Ok(FoundEntries { leader, entries })
+            Ok(FoundEntries { leader, entries, is_damaged: held.is_damaged() })
         })
         .await
     }

@@ -106,7 +106,7 @@ impl Control {
 }
 
 impl Held {
-    fn is_damaged(&self) -> bool {
+    pub(super) fn is_damaged(&self) -> bool {
         match self {
             Self::Running(handle) => handle.damage().is_some(),
             Self::Damaged(..) => true,
@@ -201,7 +201,7 @@ impl Store {
             && self.is_current(held)
             && held.is_damaged()
         {
-            handle.stop().await;
+            handle.stop_for_repair().await;
             self.start((*held.manifest()).clone(), held.place().to_owned(), false).await;
         }
     }

@@ -241,3 +241,22 @@ async fn a_scrub_of_an_only_replica_fixes_a_bit_and_reports_worse_damage() {
     let after = mesh.logs(0).usage().await.unwrap().into_values().next().unwrap().unwrap();
     assert_eq!(after.scrub, usage.scrub);
 }
+
+fn remove_newest_segment(folder: &Path) {
+    let files =
+        fs::read_dir(folder.join("logs/x/events")).unwrap().map(|file| file.unwrap().path());
+    let segments = files.filter(|path| path.extension().is_some_and(|ending| ending == "seg"));
+    fs::remove_file(segments.max().unwrap()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_whole_replica_is_enough_for_a_scrub() {
+    let mesh = Mesh::start(3).await;
+    let log = create(&mesh, 3).await;
+    (0..2).for_each(|at| remove_newest_segment(&mesh.folder(at)));
+    mesh.logs(2).scrub().await.unwrap();
+    let is_copied = |at| mesh.folder(at).join("damaged").exists();
+    until("new copies", async || is_copied(0) && is_copied(1)).await;
+    wait_until_whole(&mesh, 100).await;
+    assert_eq!(texts(&read(&log, Position::Start).await), expected(100));
+}

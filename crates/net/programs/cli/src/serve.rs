@@ -90,6 +90,11 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
 
 /// The key in a file outside of the data folder, whose copies would else have the key beside the blobs.
 fn blob_key(file: &Path, folder: &Path) -> Result<BlobKey, Failure> {
+    // A folder that does not exist yet would hide where its parent leads.
+    if real_path(file).components().any(|part| part == std::path::Component::ParentDir) {
+        let text = format!("cannot resolve the path {}; write it without \"..\"", file.display());
+        return Err(Failure::new(Exit::Usage, text));
+    }
     if real_path(file).starts_with(real_path(folder)) {
         let text = format!(
             "the key file {} is inside the data folder. Name a file outside of it, so that no copy of the data \

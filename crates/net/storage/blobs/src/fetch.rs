@@ -241,7 +241,9 @@ impl Peers {
         }
         let bytes = match self.fetch(blob, piece, None).await {
             // Only this node has the blob, and its copy is damaged.
-            Err(BlobError::NotFound(_)) if crate::gateway::info(self, blob).await.is_some() => {
+            Err(BlobError::NotFound(_))
+                if matches!(crate::gateway::info(self, blob).await, Ok(Some(_))) =>
+            {
                 return Err(BlobError::Incomplete(blob));
             }
             fetched => fetched?,

@@ -148,7 +148,7 @@ pub(crate) async fn release(
             return Err(reserved(name));
         }
         if release.name.is_none()
-            && let Some(blob) = info(peers, release.blob).await
+            && let Some(blob) = info(peers, release.blob).await?
             && let Some(name) = blob.names.into_keys().find(|name| (peers.is_reserved)(name))
         {
             return Err(BlobError::InUse(name));
@@ -230,13 +230,22 @@ pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<L
 }
 
 /// A blob if any node that answers keeps it.
-pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> Option<BlobInfo> {
+/// Fails if none does, and so many nodes are silent that an acknowledged upload may be on them alone.
+pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> BlobResult<Option<BlobInfo>> {
     peers.settle().await;
     let known: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
+    let (nodes, answers) = (peers.nodes().len(), known.iter().filter(|(_, it)| it.is_ok()).count());
     let known = known.into_iter().flat_map(|(node, records)| {
         records.into_iter().flatten().flatten().map(move |record| (node, record))
     });
-    merged(known.filter(|(_, record)| record.hash == blob)).pop()
+    let found = merged(known.filter(|(_, record)| record.hash == blob)).pop();
+    if found.is_none() && (answers == 0 || nodes > answers + USUAL_REPLICAS / 2) {
+        let text = format!(
+            "no node that answers has the blob, but only {answers} of {nodes} nodes answer"
+        );
+        return Err(BlobError::Unreachable(text));
+    }
+    Ok(found)
 }
 
 /// Kept blobs by hash, from the records of all nodes.

@@ -100,6 +100,11 @@ impl BlobKey {
         });
     }
 
+    /// Whether the key has not arrived yet.
+    pub fn is_pending(&self) -> bool {
+        self.state.borrow().is_err()
+    }
+
     /// The key, or why it is missing.
     pub(crate) fn get(&self) -> Result<Arc<Derived>, String> {
         self.state.borrow().clone()

@@ -326,7 +326,7 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
             gateway::list(&peers, after).await
         });
     let service = on(service, peers, ("info", Access::Read), async |peers, blob: BlobHash| {
-        Ok(gateway::info(&peers, blob).await)
+        gateway::info(&peers, blob).await
     });
     let releasing = peers.clone();
     let service = service.unary("release-all", move |context: CallContext, release: Release| {

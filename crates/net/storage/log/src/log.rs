@@ -243,6 +243,11 @@ impl<D: Completion> Log<D> {
         self.shared.lock().damage.clone()
     }
 
+    /// Whether a scrub has found the newest file missing or cut off. The next opening would lose new entries.
+    pub fn is_end_lost(&self) -> bool {
+        self.shared.lock().is_end_lost
+    }
+
     /// How often the log was opened, this time included.
     pub fn opening(&self) -> u64 {
         self.shared.lock().opening

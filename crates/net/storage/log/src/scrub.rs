@@ -56,6 +56,7 @@ impl<D> Shared<D> {
             (Ok(()), Some(error)) => (Soundness::Flipped, error),
             (Err(LogError::Io(error)), _) if !is_loss(&error) => return Err(error),
             (Err(LogError::Io(_)), _) => {
+                state.is_end_lost |= state.durable_segment(sequence + 1).is_none();
                 // Another replica can help only if it has the last entry of this segment.
                 let from = state.index.last_up_to(sequence);
                 let what = "the file is missing, cut off or unreadable";

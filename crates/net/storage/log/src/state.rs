@@ -166,6 +166,8 @@ pub(crate) struct State<D> {
     pub failure: Option<Failure>,
     /// The first entry that could not be read since its record is damaged, and the error.
     pub damage: Option<(u64, String)>,
+    /// Whether a scrub has found the file of the newest segment missing or cut off.
+    pub is_end_lost: bool,
     /// Counters since the log was opened.
     pub counters: LogCounters,
     options: LogOptions,
@@ -219,6 +221,7 @@ impl<D> State<D> {
             is_frugal,
             failure: None,
             damage: None,
+            is_end_lost: false,
             counters: LogCounters::default(),
             options,
         };

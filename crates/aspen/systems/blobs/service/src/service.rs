@@ -7,14 +7,15 @@ use aspen_api::cluster::{Done, HealthReason};
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 use aspen_part::{Part, Site};
-use net_blobs::Sweep;
 use net_blobs::limits::MAX_PIECE_BYTES;
+use net_blobs::{BlobKey, Sweep};
 use net_disk::DiskUsage;
 
 use crate::{Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, hold, sweep};
 
 /// A member with a full disk answers writers so much later. A client uses the first member that answers, so it
-/// finds one with room. It is not refused, since the member may have the pieces of its upload already.
+/// finds one with room. It is not refused, since the member may have the pieces of its upload already. A member
+/// that lacks the key of its blobs answers late too.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// Tells the faults of the node's blobs, once it stores some.
@@ -57,7 +58,9 @@ async fn open(
 ) -> Result<Opened, ApiError> {
     let BlobService { site, clients, .. } = &*service;
     let is_full = |disk| site.room.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
-    if request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full) {
+    if site.blob_key.as_ref().is_some_and(BlobKey::is_pending)
+        || request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full)
+    {
         tokio::time::sleep(FULL_DELAY).await;
     }
     match caller.origin {

@@ -311,6 +311,18 @@ impl Task {
         })
     }
 
+    /// The error for writers while events would go to a file that is gone.
+    fn lost_end(&self) -> Option<LogsError> {
+        self.disk.log.is_end_lost().then(|| {
+            LogsError::Storage(format!(
+                "the newest file of the log {0} is missing or cut off on its leader. Try again in a moment. If \
+                 no replica has that file, copy the events with \
+                 \"log tail {0} --from 0 --end\" before a node restarts",
+                self.manifest.name
+            ))
+        })
+    }
+
     fn propose(
         &mut self,
         now: Instant,
@@ -327,6 +339,9 @@ impl Task {
             return self.ask(reply);
         }
         if let Some(error) = self.closed(&append.log) {
+            return Err(Box::new((reply, error)));
+        }
+        if let Some(error) = self.lost_end() {
             return Err(Box::new((reply, error)));
         }
         let done = match self.disk.done(id, *at) {

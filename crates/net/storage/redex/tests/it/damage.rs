@@ -260,3 +260,17 @@ async fn one_whole_replica_is_enough_for_a_scrub() {
     wait_until_whole(&mesh, 100).await;
     assert_eq!(texts(&read(&log, Position::Start).await), expected(100));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_without_its_newest_file_stays_readable_and_takes_no_events() {
+    for replicas in [1, 3] {
+        let mesh = Mesh::start(replicas).await;
+        let log = create(&mesh, replicas).await;
+        (0..replicas).for_each(|at| remove_newest_segment(&mesh.folder(at)));
+        mesh.logs(0).scrub().await.unwrap();
+        until("the damage", async || (0..replicas).all(|at| mesh.has_fault(at, "damaged"))).await;
+        let refused = log.append("more").await.unwrap_err();
+        assert!(refused.to_string().contains("newest file"), "{refused}");
+        assert_eq!(texts(&read(&log, Position::Start).await), expected(100));
+    }
+}

@@ -124,6 +124,8 @@ const COMMANDS: &[(&str, i32)] = &[
     ("blob ls", 0),
     ("blob show HASH", NOT_FOUND),
     ("blob status", 0),
+    ("blob policy", 0),
+    ("blob policy none/", NOT_FOUND),
     ("blob scrub --wait", 0),
     ("blob pin HASH --name t", NOT_FOUND),
     ("blob unpin HASH --name t", NOT_FOUND),

@@ -323,7 +323,9 @@ impl Logs {
                     Err(LogsError::NotLeader { leader: Some(leader) }) => {
                         named = Some(NodeId(leader));
                         self.note_leader(id, named);
-                        last = Some(LogsError::NotLeader { leader: Some(leader) });
+                        // The leader may just have said why it takes nothing.
+                        let fault = last.filter(|error| matches!(error, LogsError::Storage(_)));
+                        last = fault.or(Some(LogsError::NotLeader { leader: Some(leader) }));
                         break;
                     }
                     Err(error @ LogsError::NotFound { .. }) => {

@@ -269,8 +269,12 @@ async fn a_log_without_its_newest_file_stays_readable_and_takes_no_events() {
         (0..replicas).for_each(|at| remove_newest_segment(&mesh.folder(at)));
         mesh.logs(0).scrub().await.unwrap();
         until("the damage", async || (0..replicas).all(|at| mesh.has_fault(at, "damaged"))).await;
-        let refused = log.append("more").await.unwrap_err();
-        assert!(refused.to_string().contains("newest file"), "{refused}");
+        let hasty = mesh.logs(0).clone().with_timeout(Duration::from_millis(500));
+        let is_refused = async || {
+            let Ok(log) = hasty.open("x").await else { return false };
+            log.append("more").await.unwrap_err().to_string().contains("newest file")
+        };
+        until("the refusal", is_refused).await;
         assert_eq!(texts(&read(&log, Position::Start).await), expected(100));
     }
 }

@@ -133,7 +133,7 @@ impl Topology {
         self.nodes.get(&node)?.load
     }
 
-    /// The best node for a further copy of the thing called `key`, among those that are `eligible`. Equally
+    /// The best `eligible` node for a further copy of the blob or the log that is called `key`. Equally
     /// safe nodes are chosen in proportion to their free space.
     pub fn next(
         &self,

@@ -1,4 +1,4 @@
-//! What is to change about the holders of one blob: a decision without clock or network.
+//! The next change of the holders of a blob: a decision without clock or network.
 //!
 //! A whole copy stands in for any shard. So `data + parity` holders survive the loss of `parity` nodes, whether
 //! they have whole copies or different shards, and a blob changes its layout one holder at a time.

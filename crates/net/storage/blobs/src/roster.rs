@@ -105,7 +105,7 @@ impl Peers {
         !roster.usages.is_empty() && roster.usages.values().all(|usage| usage.policies == own)
     }
 
-    /// Asks the nodes how full they are, and exchanges policies with those that have others.
+    /// Asks the nodes how full they are, and exchanges policies where the digests differ.
     pub(crate) async fn survey(&self) {
         let answers: NodeResults<Usage> = self.ask_present("usage", &()).await;
         let answers = answers.into_iter().filter_map(|(id, usage)| Some((NodeId(id), usage.ok()?)));

@@ -19,7 +19,7 @@ struct World {
     draws: u64,
     topology: Topology,
     policies: Policies,
-    /// Each blob with its holders, also those that are off.
+    /// Each blob with all its holders, offline holders included.
     blobs: Vec<(Record, Vec<Holder>)>,
     next_node: u64,
 }

@@ -63,7 +63,7 @@ struct State {
     is_urgent: bool,
     /// When the time until the next pass began, Unix milliseconds.
     since_ms: u64,
-    /// Tells a pass from the one that has taken its place.
+    /// The number of the pass. A new pass replaces a running pass.
     #[serde(skip)]
     pass: u64,
 }

@@ -439,7 +439,7 @@ pub(crate) struct Start {
     pub(crate) blob_space: Option<u64>,
     /// Space for the parts of blobs that this node has read from others; 0 for none [default: 1GiB, or a
     /// twentieth of a smaller space]
-    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = blobs::parse_cache_bytes)]
     pub(crate) blob_cache: Option<u64>,
     /// Encrypt blobs on disk with the key in this file, which is created if it is missing. Keep it outside of
     /// the data folder, and keep a copy. The node then needs it at each start

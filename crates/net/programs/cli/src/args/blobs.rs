@@ -26,3 +26,8 @@ fn parse_node(text: &str) -> Result<NodeId, &'static str> {
     let id = u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
     id.map(NodeId).ok_or("expected 16 hexadecimal digits")
 }
+
+/// The size of the cache. Unlike other sizes, it may be 0.
+pub(super) fn parse_cache_bytes(text: &str) -> Result<u64, String> {
+    if text == "0" { Ok(0) } else { super::parse_bytes(text) }
+}

@@ -56,6 +56,13 @@ fn a_policy_needs_enough_machines_and_a_running_node_is_not_forgotten() {
 }
 
 #[test]
+fn a_node_starts_without_a_cache() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = ["node", "start", "--listen", "127.0.0.1:0", "--blob-cache", "0"];
+    assert_eq!(Running::spawn(&mut command(folder.path(), &start)).end("-TERM"), Some(0));
+}
+
+#[test]
 fn a_file_survives_the_node_that_took_it() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

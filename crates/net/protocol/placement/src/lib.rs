@@ -7,10 +7,12 @@
 //! Invariants: no move raises the [`Risk`]; each move lowers the risk or clearly relieves the fuller disk, so
 //! moves end.
 
+mod heat;
 mod ranks;
 #[cfg(test)]
 mod tests;
 mod topology;
 
+pub use heat::{Heat, faded};
 pub use ranks::sort_by_rank;
 pub use topology::{Candidate, Load, Location, Move, Risk, Standing, Topology};

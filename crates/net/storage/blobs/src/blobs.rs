@@ -80,8 +80,20 @@ pub struct Blobs {
 }
 
 /// Cuts what is read into pieces.
-fn cut(input: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
-    for piece in StreamCDC::new(input, PIECE_BYTES.0, PIECE_BYTES.1, MAX_PIECE_BYTES) {
+fn cut(mut input: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
+    // A small input is one piece, and needs no buffer for the largest piece.
+    let mut start = Vec::new();
+    match input.by_ref().take(PIECE_BYTES.0 as u64).read_to_end(&mut start) {
+        Ok(0) => return,
+        Ok(count) if count == PIECE_BYTES.0 => {}
+        read => return drop(pieces.blocking_send(read.map(|_| start.into()))),
+    }
+    for piece in StreamCDC::new(
+        io::Cursor::new(start).chain(input),
+        PIECE_BYTES.0,
+        PIECE_BYTES.1,
+        MAX_PIECE_BYTES,
+    ) {
         let piece = match piece {
             Ok(piece) => Ok(piece.data.into()),
             Err(CutError::IoError(error)) => Err(error),

@@ -258,7 +258,7 @@ impl Peers {
     pub(crate) async fn read(&self, get: Get) -> BlobResult<Option<Bytes>> {
         let found = self.get(get).await?;
         if found.is_some() && get.piece == get.blob {
-            lock(&self.heat).note(get.blob, get.is_routed, unix_ms());
+            lock(&self.heat).add(&get.blob, f64::from(get.is_routed), unix_ms());
         }
         Ok(found)
     }

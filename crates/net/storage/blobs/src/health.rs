@@ -34,19 +34,14 @@ impl Store {
 
     fn measure(&self, out: &mut Families) {
         let (blobs, bytes) = self.segments.totals(|all| (all.blobs, all.piece_bytes));
-        let (scrub, damaged) = (self.scrub.status(), self.damaged_blobs());
+        let damaged = self.damaged_blobs();
         out.gauge("net_blobs", "Blobs that this node keeps.", blobs as f64);
         out.gauge("net_blob_bytes", "Bytes of the pieces on this node.", bytes as f64);
         out.gauge("net_blobs_damaged", "Blobs whose copy on this node is damaged.", damaged as f64);
         let plain = self.segments.plain_bytes().unwrap_or(bytes) as f64;
         out.gauge("net_blob_unencrypted_bytes", "Bytes of pieces that are not encrypted.", plain);
         self.measure_placement(out);
-        out.gauge("net_blob_scrub_running", "1 while a scrub runs.", f64::from(scrub.is_running));
-        let help = "Blobs that the running or the last scrub has repaired.";
-        out.gauge("net_blob_scrub_repaired", help, scrub.repaired as f64);
-        let ended = scrub.ended_ms.unwrap_or(0) as f64 / 1e3;
-        let help = "When the last whole scrub ended, or 0.";
-        out.gauge("net_blob_scrub_timestamp_seconds", help, ended);
+        self.scrub.status().measure("net_blob", out);
     }
 
     fn measure_placement(&self, out: &mut Families) {

@@ -1,7 +1,5 @@
 //! Limits of blobs and folders.
 
-use std::time::Duration;
-
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
 /// Bytes of a piece of a blob. A piece is one message, and a reader has a few of them in memory.
@@ -41,10 +39,6 @@ pub const MAX_UNINDEXED_CHANGES: usize = 32_768;
 pub const INDEX_CACHE_BYTES: usize = 16 << 20;
 /// Placement groups: the first 12 bits of a blob's hash. A node has 8 bytes for each group of each other node.
 pub const PLACEMENT_GROUPS: u32 = 4_096;
-/// Time from the end of a scrub to the next one.
-pub const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// Bytes that a scrub reads in a second unless an operator has started it: 10 TB in a week.
-pub const SCRUB_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Bytes of older pieces that a node encrypts in a second: 1 TB in about five hours.
 pub const ENCRYPTION_BYTES_PER_SECOND: u64 = 64 << 20;
 /// Bytes that a node moves in a second, unless copies are missing: 1.4 TB a day.

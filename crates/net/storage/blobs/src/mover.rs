@@ -3,7 +3,7 @@
 //! Invariants: one blob moves at a time, at a low pace; no move raises the risk; a blob that is read here is
 //! not moved away for an even disk.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,9 +17,8 @@ use tokio::time::Instant;
 use crate::BlobHash;
 use crate::census::View;
 use crate::groups::{Finding, context};
-use crate::heat::HOT;
 use crate::layout::{Change, Layout, Placed};
-use crate::limits::MOVE_BYTES_PER_SECOND;
+use crate::limits::{MAX_READ_BLOBS, MOVE_BYTES_PER_SECOND};
 use crate::peers::Peers;
 use crate::protocol::{BlobResult, NodeResults, PAGE};
 use crate::store::unix_ms;
@@ -32,6 +31,10 @@ const COLDEST: usize = 16_384;
 const LIST_TIME: Duration = Duration::from_secs(600);
 /// Time until an overloaded node tries again that could move nothing, unless the nodes or its load change.
 const REST: Duration = Duration::from_secs(3_600);
+/// Reads from which on a blob is hot.
+const HOT: f64 = 8.0;
+/// Time until a hot blob is looked at again.
+const OFFER_TIME: Duration = Duration::from_secs(300);
 /// A copy moves to a node whose clients read it so many times as often.
 const CLEAR_GAIN: f64 = 2.0;
 
@@ -63,6 +66,8 @@ pub(crate) struct Mover {
     listed: Instant,
     /// Where the next list of the coldest blobs begins.
     after: Option<(u64, BlobHash)>,
+    /// The hot blobs that were looked at lately.
+    offered: HashMap<BlobHash, Instant>,
     has_moved: bool,
     rest: Option<Rest>,
 }
@@ -94,7 +99,17 @@ pub(crate) fn untidiness(peers: &Peers, placed: &Placed, topology: &Topology) ->
 impl Mover {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
         let (coldest, listed) = (VecDeque::new(), Instant::now());
-        Self { peers, tidied: None, coldest, listed, after: None, has_moved: false, rest: None }
+        let offered = HashMap::new();
+        Self {
+            peers,
+            tidied: None,
+            offered,
+            coldest,
+            listed,
+            after: None,
+            has_moved: false,
+            rest: None,
+        }
     }
 
     /// Does a little of each kind of work. Returns whether there is more.
@@ -125,10 +140,20 @@ impl Mover {
         self.peers.act(("move blob", reason), placed.hash, work).await == Finding::Settled
     }
 
+    /// The hottest blob that was not looked at lately.
+    fn next_hot(&mut self) -> Option<BlobHash> {
+        self.offered.retain(|_, at| at.elapsed() < OFFER_TIME);
+        let heat = lock(&self.peers.heat);
+        let mut hot = heat.hottest(HOT, unix_ms()).into_iter().map(|(blob, _)| *blob);
+        let blob = hot.find(|blob| !self.offered.contains_key(blob))?;
+        (self.offered.len() < MAX_READ_BLOBS).then(|| self.offered.insert(blob, Instant::now()))?;
+        Some(blob)
+    }
+
     /// Moves a copy of a hot blob here, from the holder whose clients read it least.
-    async fn attract(&self) -> BlobResult<bool> {
+    async fn attract(&mut self) -> BlobResult<bool> {
+        let Some(blob) = self.next_hot() else { return Ok(false) };
         let (peers, own) = (&self.peers, self.peers.own());
-        let Some(blob) = lock(&peers.heat).take_hot() else { return Ok(false) };
         if peers.store.run(move |store| store.record(&blob)).await?.is_some_and(|it| it.is_copy()) {
             return Ok(true);
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_node::{MeshNode, NodeId};
+use net_placement::Heat;
 use net_reconcile::Reconciler;
 use net_types::lock;
 use serde::Serialize;
@@ -16,13 +17,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::copies::Leaving;
 use crate::fetch::Known;
-use crate::heat::Heat;
+use crate::limits::MAX_READ_BLOBS;
 use crate::protocol::{BLOBS, BlobResult, HOLD, NodeResults, STORAGE, Step, StoreCopy};
 use crate::record::Record;
 use crate::roster::Roster;
 use crate::shares::{Charge, on_behalf};
 use crate::store::Store;
-use crate::{Access, Admission, BlobError, Members, Reserved, StorageOptions, Teams};
+use crate::{Access, Admission, BlobError, BlobHash, Members, Reserved, StorageOptions, Teams};
 
 /// Time that a node has for an answer.
 pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -64,7 +65,8 @@ pub(crate) struct Peers {
     pub(crate) roster: Mutex<Roster>,
     /// Held while the roster is written.
     pub(crate) remembering: tokio::sync::Mutex<()>,
-    pub(crate) heat: Mutex<Heat>,
+    /// The reads of blobs by clients of this node, in Unix milliseconds.
+    pub(crate) heat: Mutex<Heat<BlobHash>>,
     pub(crate) leaving: Leaving,
     /// The placement groups that have work for the mover.
     pub(crate) untidy: Mutex<BTreeSet<u32>>,
@@ -93,7 +95,7 @@ impl Peers {
             known: Mutex::default(),
             roster: Mutex::new(roster),
             remembering: tokio::sync::Mutex::default(),
-            heat: Mutex::default(),
+            heat: Mutex::new(Heat::new(MAX_READ_BLOBS)),
             leaving: Leaving::default(),
             untidy: Mutex::default(),
             counted_among: Mutex::default(),

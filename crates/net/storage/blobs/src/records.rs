@@ -8,7 +8,6 @@ use std::io;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
-use crate::heat::Heat;
 use crate::limits::MAX_BLOB_DEPTH;
 use crate::protocol::{BlobResult, PAGE, Release};
 use crate::record::{Name, Record};
@@ -272,14 +271,14 @@ impl Store {
     /// The sound copies that were named and read longest ago, each with that time, from `after` on.
     pub(crate) fn coldest(
         &self,
-        heat: &Heat,
+        heat: &net_placement::Heat<BlobHash>,
         after: Option<(u64, BlobHash)>,
         count: usize,
     ) -> BlobResult<Vec<(u64, BlobHash)>> {
         let mut coldest = BinaryHeap::new();
         self.for_each_record(|record| {
             let named_ms = record.names.values().map(|name| name.changed_ms);
-            let used = (named_ms.fold(heat.last_ms(&record.hash), u64::max), record.hash);
+            let used = (named_ms.chain(heat.last_ms(&record.hash)).max().unwrap_or(0), record.hash);
             coldest.extend((record.is_copy() && Some(used) > after).then_some(used));
             if coldest.len() > count {
                 coldest.pop();

@@ -26,12 +26,12 @@ use crate::protocol::{
 use crate::record::Record;
 use crate::repair::Repair;
 use crate::roster::{Roster, Survey};
-use crate::scrub::Scrub;
 use crate::shares::Charge;
 use crate::store::{Store, unix_ms};
 use crate::totals::{ROSTER, Totals};
 use crate::{
     Access, Admission, BlobError, BlobHash, Collected, Members, Reserved, Teams, Usage, gateway,
+    scrub,
 };
 
 /// Time between two steps of a copy.
@@ -149,7 +149,7 @@ impl BlobStorage {
             peers: peers.clone(),
             tasks: Mutex::new(vec![
                 reconciler.run(Encrypt::new(peers.store.clone())),
-                reconciler.run(Scrub::new(peers.clone())),
+                reconciler.run(scrub::task(&peers)),
                 reconciler.run(Survey::new(peers.clone())),
                 reconciler.run(Mover::new(peers.clone())),
                 reconciler.run(Repair::new(peers)),

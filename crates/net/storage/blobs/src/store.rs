@@ -64,7 +64,7 @@ pub(crate) struct Store {
     policies: Mutex<Arc<Policies>>,
     changing_policies: Mutex<()>,
     pub(crate) uploads: Uploads,
-    pub(crate) scrub: scrub::Control,
+    pub(crate) scrub: Arc<net_scrub::Control<scrub::Position>>,
     /// Until when calls wait for a key that has not arrived yet.
     pub(crate) key_deadline: tokio::time::Instant,
     _lock: FolderLock,
@@ -99,7 +99,7 @@ impl Store {
                 room.clone().unwrap_or_default(),
             ),
             pieces: Pieces::new(segments.clone()),
-            scrub: scrub::Control::of(&segments),
+            scrub: scrub::control(&segments),
             segments,
             own,
             disk,

@@ -6,8 +6,8 @@
 use net_node::NodeId;
 use net_placement::{Move, Topology};
 
-use crate::heat::{HOT_BYTES, WARM_BYTES};
 use crate::limits::LOG_SEGMENT_BYTES;
+use crate::loads::{HOT_BYTES, WARM_BYTES};
 
 /// A node must read so many times as much as the move copies, and as the node that gives its replica up.
 const CLEAR_GAIN: u64 = 2;

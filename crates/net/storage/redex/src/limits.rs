@@ -42,13 +42,7 @@ pub const MAX_SURVEYED_NODES: usize = 16;
 pub const MAX_COUNTED_LOGS: usize = 1_024;
 /// Logs whose reads a node tells with its load, with 40 bytes each.
 pub const MAX_REPORTED_LOGS: usize = 256;
-/// Time after which a read counts half.
-pub const READS_HALF_LIFE: Duration = Duration::from_secs(600);
 /// After an optional move, its leader and both nodes pause for a second for so many bytes.
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
 /// The longest pause after a move, and so the longest time for which a leader can reserve a node.
 pub const MAX_MOVE_PAUSE: Duration = Duration::from_secs(3_600);
-/// Time from the end of a scrub to the next one.
-pub const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// Bytes that a scrub reads in a second unless an operator has started it. It has one segment in memory.
-pub const SCRUB_BYTES_PER_SECOND: u64 = 16 << 20;

@@ -8,17 +8,23 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net_node::NodeId;
-use net_placement::{Candidate, Load, Standing, Topology};
+use net_placement::{Candidate, Heat, Load, Standing, Topology, faded};
 use net_types::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::heat::{Heat, decayed};
-use crate::limits::{MAX_MOVE_PAUSE, MAX_SURVEYED_NODES};
+use crate::limits::{MAX_COUNTED_LOGS, MAX_MOVE_PAUSE, MAX_REPORTED_LOGS, MAX_SURVEYED_NODES};
 use crate::plan::Presence;
 use crate::protocol::LogsResult;
 use crate::store::{Store, apart};
 use crate::{Logs, LogsError};
+
+/// A new reader counts as so many bytes, since it waits for a round trip.
+pub(crate) const READER_BYTES: u64 = 64 << 10;
+/// A node attracts a replica once it has read so much of the log.
+pub(crate) const HOT_BYTES: u64 = 64 * READER_BYTES;
+/// A replica stays on a node that has read so much of the log.
+pub(crate) const WARM_BYTES: u64 = HOT_BYTES / 4;
 
 /// How a node is loaded with logs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,7 +44,6 @@ pub(crate) struct OptionalMove {
 }
 
 /// What the tasks of a node share for the placement of logs.
-#[derive(Default)]
 pub(crate) struct Placing {
     /// See [`crate::StorageOptions::balance_interval`].
     pub(crate) interval: Duration,
@@ -46,8 +51,9 @@ pub(crate) struct Placing {
     loads: BTreeMap<NodeId, (Instant, Option<NodeLoad>)>,
     /// The leader for whose move this node is reserved, and until when.
     reserved: Option<(NodeId, Instant)>,
-    /// What is read through this node.
-    pub(crate) heat: Heat,
+    /// The bytes that are read through this node, by the ids of the logs, with times since `created`.
+    heat: Heat<String>,
+    created: Instant,
     /// The storage nodes at the last look; nothing while a log that this node leads needs other replicas.
     pub(crate) calm: Option<BTreeMap<NodeId, Presence>>,
     /// The optional move that this node leads. It is called off once it is not here any more.
@@ -56,13 +62,29 @@ pub(crate) struct Placing {
 
 impl Placing {
     pub(crate) fn new(interval: Duration) -> Self {
-        Self { interval, ..Self::default() }
+        let (heat, created) = (Heat::new(MAX_COUNTED_LOGS), Instant::now());
+        let loads = BTreeMap::new();
+        Self { interval, loads, reserved: None, heat, created, calm: None, moving: None }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.created.elapsed().as_millis() as u64
+    }
+
+    pub(crate) fn count_read(&mut self, log_id: &String, bytes: u64) {
+        self.heat.add(log_id, bytes as f64, self.now_ms());
+    }
+
+    /// The counts that matter to the leaders of the logs.
+    fn hottest(&self) -> BTreeMap<String, u64> {
+        let warm = self.heat.hottest(WARM_BYTES as f64, self.now_ms()).into_iter();
+        warm.take(MAX_REPORTED_LOGS).map(|(id, bytes)| (id.clone(), bytes as u64)).collect()
     }
 
     /// The bytes of a log that were read lately through a node.
     pub(crate) fn reads(&self, node: NodeId, log_id: &str) -> u64 {
         let Some((asked, Some(load))) = self.loads.get(&node) else { return 0 };
-        load.reads.get(log_id).map_or(0, |bytes| decayed(*bytes, asked.elapsed()))
+        load.reads.get(log_id).map_or(0, |bytes| faded(*bytes as f64, asked.elapsed()) as u64)
     }
 
     /// Reserves this node for a leader for some time from now on, unless another leader has it.
@@ -139,7 +161,7 @@ impl Logs {
 
     pub(crate) async fn own_load(&self) -> LogsResult<NodeLoad> {
         let store = self.store().ok_or(LogsError::Stopping)?;
-        let reads = lock(&self.placing).heat.hottest(Instant::now());
+        let reads = lock(&self.placing).hottest();
         apart(move || {
             Ok(NodeLoad { used_bytes: used_bytes(&store), free_bytes: store.free_bytes()?, reads })
         })
@@ -171,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_node_is_reserved_for_one_leader_at_a_time() {
-        let (mut placing, long) = (Placing::default(), Duration::MAX);
+        let (mut placing, long) = (Placing::new(Duration::ZERO), Duration::MAX);
         assert!(placing.reserve(NodeId(1), long) && !placing.reserve(NodeId(2), Duration::ZERO));
         assert!(placing.reserve(NodeId(1), Duration::ZERO) && placing.reserve(NodeId(2), long));
     }

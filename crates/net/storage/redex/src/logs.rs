@@ -108,7 +108,7 @@ impl Logs {
             started: Instant::now(),
             turns: Arc::new(Semaphore::new(MAX_APPENDING)),
             known: Arc::default(),
-            placing: Arc::default(),
+            placing: Arc::new(Mutex::new(Placing::new(Duration::ZERO))),
         }
     }
 

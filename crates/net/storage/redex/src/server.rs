@@ -17,7 +17,7 @@ use crate::logs::Logs;
 use crate::meet::{ListExchange, describe_others};
 use crate::names::NAMES;
 use crate::registry::Registry;
-use crate::store::{Scrub, Store};
+use crate::store::{Store, scrub};
 use crate::tend::Maintainer;
 use crate::{
     Admission, Audit, EntryCheck, LedLog, LogsError, Manifest, Members, NameStore, ReadAuthority,
@@ -155,7 +155,7 @@ impl Storage {
         let care = Mutex::new(vec![
             options.reconciler.run(Maintainer::new(logs.clone(), &options)),
             options.reconciler.run(Balancer::new(logs.clone())),
-            options.reconciler.run(Scrub::new(&store)),
+            options.reconciler.run(scrub::task(&store, folder)),
         ]);
         Ok(Self { store, logs, served: Mutex::new(served), tasks, care })
     }

@@ -16,7 +16,7 @@ use net_node::{NodeId, RpcError, RpcStream};
 use net_types::{UnixMillis, lock};
 use tokio::time::Instant;
 
-use crate::heat::READER_BYTES;
+use crate::loads::READER_BYTES;
 use crate::logs::Logs;
 use crate::names::NAMES;
 use crate::protocol::{Follow, LogsResult, Page, Position};
@@ -152,7 +152,7 @@ impl Pages {
         if self.logs.registry.is_some() && ![NAMES, ADMIN_LOG].contains(&&*self.follow.log) {
             let bytes: usize = page.entries.iter().map(Bytes::len).sum();
             let bytes = bytes as u64 + if self.has_read { 0 } else { READER_BYTES };
-            lock(&self.logs.placing).heat.add(Instant::now(), &self.follow.log_id, bytes);
+            lock(&self.logs.placing).count_read(&self.follow.log_id, bytes);
         }
         if self.lacked_replica && self.has_replica() {
             self.source = None;

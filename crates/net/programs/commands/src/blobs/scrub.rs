@@ -58,7 +58,7 @@ pub(super) async fn run(
         (Some(error), _) | (None, Err(error)) => fault(*node, error),
         (None, Ok(Usage { scrub, .. })) => json!({
             "node": node.to_string(),
-            "blobs": scrub.blobs,
+            "blobs": scrub.items,
             "bytes": scrub.bytes,
             "damaged": scrub.damaged,
             "repaired": scrub.repaired,
@@ -105,16 +105,5 @@ async fn wait(blobs: &Blobs, progress: &Progress) -> Result<Usages, BlobError> {
             return Ok(usages);
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// The scrub of a node in a few words.
-pub(super) fn summary(usage: &Usage) -> String {
-    let ago =
-        |ended_ms: u64| Duration::from_millis(net_node::wall_clock().0.saturating_sub(ended_ms));
-    match (usage.scrub.is_running, usage.scrub.ended_ms) {
-        (true, _) => format!("at {} of {} blobs", usage.scrub.blobs, usage.blobs),
-        (false, Some(ended_ms)) => format!("{} ago", indicatif::HumanDuration(ago(ended_ms))),
-        (false, None) => "never".to_owned(),
     }
 }

@@ -8,7 +8,7 @@ use net_node::NodeId;
 use net_redex::{ByNode, DamagedLog, Logs, LogsError, Usage};
 use serde_json::{Value, json};
 
-use crate::{Column, Exit, Failure, Printer};
+use crate::{Column, Exit, Failure, Printer, scrub_summary};
 
 const STATUS_COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -49,21 +49,10 @@ pub(super) async fn status(logs: &Logs, printer: &Printer) -> Result<(), Failure
             "bytes": usage.bytes,
             "free_bytes": usage.free_bytes,
             "damaged": usage.damaged.len(),
-            "scrub": if printer.is_json() { json!(usage.scrub) } else { json!(summary(usage)) },
+            "scrub": if printer.is_json() { json!(usage.scrub) } else { json!(scrub_summary(usage.scrub, usage.logs, "logs")) },
         })
     });
     printer.table(&rows, STATUS_COLUMNS)
-}
-
-/// The scrub of a node in a few words.
-fn summary(usage: &Usage) -> String {
-    let ago =
-        |ended_ms: u64| Duration::from_millis(net_node::wall_clock().0.saturating_sub(ended_ms));
-    match (usage.scrub.is_running, usage.scrub.ended_ms) {
-        (true, _) => format!("at {} of {} logs", usage.scrub.logs, usage.logs),
-        (false, Some(ended_ms)) => format!("{} ago", indicatif::HumanDuration(ago(ended_ms))),
-        (false, None) => "never".to_owned(),
-    }
 }
 
 pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result<(), Failure> {
@@ -85,7 +74,7 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
     if !printer.is_json() || result.is_ok() {
         let rows = rows(&usages, |Usage { scrub, .. }| {
             json!({
-                "logs": scrub.logs,
+                "logs": scrub.items,
                 "bytes": scrub.bytes,
                 "damaged": scrub.damaged,
                 "repaired": scrub.repaired,

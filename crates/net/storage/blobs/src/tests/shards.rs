@@ -119,7 +119,7 @@ async fn a_scrub_repairs_a_shard_and_encoded_parts_can_be_joined() {
     rig.collect().await;
     let store = rig.peers(2).store.clone();
     rot(&store, part.hash);
-    let _scrub = rig.peers(2).reconciler.run(crate::scrub::Scrub::new(rig.peers(2).clone()));
+    let _scrub = rig.peers(2).reconciler.run(crate::scrub::task(rig.peers(2)));
     store.scrub.start();
     while store.scrub.status().is_running {
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -33,7 +33,7 @@ async fn a_scrub_repairs_each_node_from_the_pieces_that_others_still_have() {
     damage(&mesh.place(0), &bytes[..64]);
     damage(&mesh.place(1), &bytes[bytes.len() - 64..]);
     for Usage { scrub, damaged_blobs, .. } in scrub(mesh.blobs(0)).await {
-        assert_eq!((scrub.blobs, scrub.damaged, scrub.repaired, damaged_blobs), (1, 1, 1, 0));
+        assert_eq!((scrub.items, scrub.damaged, scrub.repaired, damaged_blobs), (1, 1, 1, 0));
         assert!(scrub.ended_ms.is_some());
     }
     mesh.stop(1).await;

@@ -15,7 +15,7 @@ mod peers;
 mod reader;
 mod recent;
 mod repair;
-mod scrub;
+pub(crate) mod scrub;
 mod share;
 mod starts;
 mod task;
@@ -53,8 +53,6 @@ pub use led::LedLog;
 use peers::Peers;
 pub(crate) use reader::{Reader, apart};
 use repair::Broken;
-pub(crate) use scrub::Scrub;
-pub use scrub::ScrubStatus;
 use starts::Starts;
 
 /// Threads that write all logs; a sync keeps one busy.
@@ -85,7 +83,7 @@ pub(crate) struct Store {
     /// The folder, until the store is stopped.
     claim: Mutex<Option<Claim>>,
     greeted: Mutex<Greeted>,
-    pub(crate) scrub: Arc<scrub::Control>,
+    pub(crate) scrub: Arc<net_scrub::Control<scrub::Position>>,
 }
 
 impl Drop for Store {
@@ -149,7 +147,7 @@ impl Store {
             changing: tokio::sync::Mutex::default(),
             claim: Mutex::new(Some(Claim(folder_lock))),
             greeted: Mutex::default(),
-            scrub: Arc::new(scrub::Control::open(folder)),
+            scrub: scrub::control(folder),
             files,
         });
         store.update_disk_state();

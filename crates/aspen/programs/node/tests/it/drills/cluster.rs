@@ -75,7 +75,7 @@ impl Cluster {
     fn start_with(&self, id: u64, more: &[&str]) {
         let (number, seal_key) = (id.to_string(), self.data(id).with_extension("seal"));
         let mut flags = vec!["--require-token-auth", "--http-port", "0", "--node-id", &number];
-        flags.extend(["--seal-key-file", seal_key.to_str().unwrap()]);
+        flags.extend(["--seal-key-file", seal_key.to_str().unwrap(), "--machine", &number]);
         flags.extend(self.flags.iter().map(String::as_str).chain(more.iter().copied()));
         let shell = self.shells.nodes.get(&id).map_or(":", String::as_str);
         let mut node = Node::start_after(&self.data(id), shell, &flags);

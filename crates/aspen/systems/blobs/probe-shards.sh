@@ -1,0 +1,17 @@
+# Shards: each round stores a file, and the nodes replace its copies by shards while the drill goes on.
+RIGHTS="read:blobs/ write:blobs/"
+
+# One file has shards before the drill begins, so that even a short drill harms some.
+prepare() {
+    aspen-cli blob policy shards/ --erasure 2+1 --after 0s
+    [ -s first ] || seq 50000 | aspen-cli blob put - --name shards/first >first
+    [ "$(aspen-cli --json blob show "$(cat first)" | grep -o '"[012]:' | wc -l)" = 3 ]
+}
+
+write() { bulk | aspen-cli blob put - --name "shards/$SAMPLE"; }
+
+check() {
+    aspen-cli blob get "$(cat first)" >"$SCRATCH/first"
+    seq 50000 | cmp - "$SCRATCH/first"
+    aspen-cli blob get "$RECEIPT" | is_bulk
+}

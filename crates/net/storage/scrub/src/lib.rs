@@ -1,0 +1,16 @@
+//! The pass that reads all data of a store to find damage: its schedule, its pace and its position.
+//!
+//! A store implements [`Source`], which reads and repairs, and runs a [`Scrub`]. A pass runs once a week at a
+//! low pace, or at full speed after [`Control::start`]. Its position is on disk, so a node that restarts often
+//! still reads everything.
+//!
+//! Invariant: a pass that another one has replaced changes neither the status nor the position.
+
+pub mod limits;
+mod state;
+mod task;
+#[cfg(test)]
+mod tests;
+
+pub use state::{Control, ScrubStatus, State};
+pub use task::{Pass, Scrub, Source};

@@ -53,7 +53,8 @@ impl Load {
         self.used_bytes.saturating_add(more) as f64 / self.room_bytes.max(1) as f64
     }
 
-    fn has_room_for(self, bytes: u64) -> bool {
+    /// Whether the node takes so many bytes of copies that are not missing elsewhere.
+    pub fn has_room_for(self, bytes: u64) -> bool {
         self.free_bytes.saturating_sub(bytes) > self.room_bytes / 100 * FREE_PERCENT
     }
 }

@@ -157,6 +157,14 @@ impl Peers {
     }
 }
 
+/// How full a node may be that is asked for a copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Optional,
+    Usual,
+    Urgent,
+}
+
 /// One change of a blob.
 struct Step<'s> {
     peers: &'s Peers,
@@ -173,14 +181,14 @@ impl Step<'_> {
             Change::Add(Holder { node, shard }) => {
                 let is_full =
                     topology.nodes.get(&node).is_some_and(|it| it.standing == Standing::Full);
-                self.copy(node, shard, is_full).await
+                self.copy(node, shard, if is_full { Need::Urgent } else { Need::Usual }).await
             }
             Change::Move(Move { from, to }) => {
-                self.copy(to, self.placed.shard_at(from), false).await?;
+                self.copy(to, self.placed.shard_at(from), Need::Optional).await?;
                 self.leave(from, Some(to), None).await
             }
             Change::Convert(node, shard) => {
-                self.copy(node, Some(shard), true).await?;
+                self.copy(node, Some(shard), Need::Urgent).await?;
                 self.verify_others(node).await?;
                 self.leave(node, None, Some(shard)).await
             }
@@ -196,24 +204,20 @@ impl Step<'_> {
     async fn verify_others(&mut self, leaving: NodeId) -> BlobResult<()> {
         for Holder { node, shard } in self.placed.layout.useful(&self.placed.holders) {
             if node != leaving && !self.verified.contains(&node) {
-                self.copy(node, shard, true).await?;
+                self.copy(node, shard, Need::Urgent).await?;
             }
         }
         Ok(())
     }
 
     /// Has a node get all pieces of a copy or a shard.
-    async fn copy(
-        &mut self,
-        node: NodeId,
-        shard: Option<Shard>,
-        is_urgent: bool,
-    ) -> BlobResult<()> {
+    async fn copy(&mut self, node: NodeId, shard: Option<Shard>, need: Need) -> BlobResult<()> {
         let whole = self.placed.holders.iter().filter(|holder| holder.shard.is_none());
         let hold = StoreCopy {
             record: Record { shard, is_damaged: false, ..self.record.clone() },
             from: whole.map(|holder| holder.node.0).collect(),
-            is_urgent,
+            is_urgent: need == Need::Urgent,
+            optional_bytes: (need == Need::Optional).then(|| self.placed.bytes_of(shard)),
             is_move: self.is_move,
         };
         self.peers.hold_at(node, &hold, &AtomicU64::new(0)).await.map(|()| self.verified.push(node))

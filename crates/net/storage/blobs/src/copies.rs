@@ -44,6 +44,15 @@ impl Drop for Departure {
     }
 }
 
+/// Counts the bytes of a copy while it moves here.
+struct Arrival<'a>(&'a AtomicU64, u64);
+
+impl Drop for Arrival<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::SeqCst);
+    }
+}
+
 impl Peers {
     /// Copies a piece of a blob, or the record's shard of it. Returns the bytes that came from other nodes.
     async fn copy_piece(&self, record: &Record, piece: BlobHash) -> BlobResult<u64> {
@@ -102,15 +111,31 @@ impl Peers {
         Err(BlobError::Incomplete(record.hash))
     }
 
+    /// Sets room aside for a copy that moves here, unless the disk would get too full.
+    async fn expect(&self, bytes: u64) -> BlobResult<Arrival<'_>> {
+        // No sum of copies overflows, whatever a peer states.
+        let (arriving, bytes) = (&self.store.moves.arriving_bytes, bytes.min(1 << 48));
+        let all = arriving.fetch_add(bytes, Ordering::SeqCst).saturating_add(bytes);
+        let arrival = Arrival(arriving, bytes);
+        match self.store.run(Store::usage).await?.load().has_room_for(all) {
+            true => Ok(arrival),
+            false => Err(BlobError::DiskFull(self.own().to_string())),
+        }
+    }
+
     /// Does what another node asked for with [`Peers::hold_at`].
     pub(crate) async fn hold(&self, hold: StoreCopy, copied: &AtomicU64) -> BlobResult<Vec<u64>> {
-        let StoreCopy { record, from, is_urgent, is_move } = hold;
+        let StoreCopy { record, from, is_urgent, is_move, optional_bytes } = hold;
         record.check()?;
         let from = from.into_iter().map(NodeId).filter(|node| *node != self.own());
         self.note_holders(record.hash, from.map(|node| Holder { node, shard: None }).collect());
         if !is_urgent && self.store.run(|store| store.pressure()).await? == Pressure::Full {
             return Err(BlobError::DiskFull(self.own().to_string()));
         }
+        let _arrival = match optional_bytes {
+            Some(bytes) => Some(self.expect(bytes).await?),
+            None => None,
+        };
         if is_move {
             // Another node will rely on the pieces that are here already, so they are read.
             let record = record.clone();
@@ -138,7 +163,8 @@ impl Peers {
             {
                 let is_urgent = topology.nodes[&node].standing == Standing::Full;
                 let (record, from) = (record.clone(), vec![self.own().0]);
-                let hold = StoreCopy { record, from, is_urgent, is_move: false };
+                let hold =
+                    StoreCopy { record, from, is_urgent, is_move: false, optional_bytes: None };
                 chosen.push(node);
                 copying.push(
                     async move { (node, is_urgent, self.hold_at(node, &hold, copied).await) },

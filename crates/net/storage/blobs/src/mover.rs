@@ -48,6 +48,8 @@ pub(crate) struct Moves {
     pub(crate) has_remnants: AtomicBool,
     /// Blobs that it has found and is about to move.
     pub(crate) waiting: AtomicU64,
+    /// Bytes of the copies that are moving here.
+    pub(crate) arriving_bytes: AtomicU64,
 }
 
 /// An overloaded node has found nothing to move.

@@ -119,6 +119,10 @@ pub(crate) struct StoreCopy {
     /// Whether no copy is missing. The node then checks the pieces that it has, and copies slowly.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_move: bool,
+    /// The bytes of a copy that may as well stay on its old node. The new node judges its room itself, since
+    /// several nodes may choose it between two surveys.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) optional_bytes: Option<u64>,
 }
 
 /// How far a node is with a copy.

@@ -49,9 +49,11 @@ impl Roster {
     }
 }
 
-fn load(usage: &Usage) -> Load {
-    let room_bytes = usage.free_bytes.saturating_add(usage.piece_bytes);
-    Load { used_bytes: usage.bytes, free_bytes: usage.free_bytes, room_bytes }
+impl Usage {
+    pub(crate) fn load(&self) -> Load {
+        let room_bytes = self.free_bytes.saturating_add(self.piece_bytes);
+        Load { used_bytes: self.bytes, free_bytes: self.free_bytes, room_bytes }
+    }
 }
 
 /// Why a remembered node counts, and how to end that.
@@ -88,7 +90,7 @@ impl Peers {
                 Some(_) | None => Standing::Steady,
             };
             // Nothing moves to a node whose zone is not known yet.
-            let load = usage.filter(|_| listed.is_some()).map(load);
+            let load = usage.filter(|_| listed.is_some()).map(Usage::load);
             let location = listed.or_else(|| {
                 let Remembered { zone, machine, .. } = roster.remembered.get(&id.0)?.clone();
                 Some(Location { zone, machine })

@@ -22,6 +22,8 @@ record! {
         pub runs: Vec<RunSummary> [MAX_RUN_PAGE],
         /// Where the next page starts; absent on the last page.
         pub before: Option<u64>,
+        /// Whether the repository has pushes or patches that the cluster has not yet turned into runs.
+        pub has_waiting_events: bool,
     }
 
     /// The answer to [`ListCaches`] and [`RemoveCaches`].

@@ -11,7 +11,7 @@ use aspen_ci::requests::{
 };
 use aspen_ci::{JobState, Run, RunSummary};
 use aspen_forge::RepoName;
-use aspen_forge_server::ApiResult;
+use aspen_forge_server::{ApiResult, EVENTS};
 use aspen_jobs::JobId;
 use aspen_jobs::requests::ReadJobLog;
 use bytes::Bytes;
@@ -86,10 +86,13 @@ impl Pipelines {
             list.patch.is_none_or(|patch| run.patch == Some(patch))
                 && list.commit.is_none_or(|commit| run.commit == commit)
         };
+        // Before the runs are read, so that an event that becomes a run meanwhile is in one of both.
+        let events = EVENTS.scan().under(&before.repo).limit(1).page(&self.site.store).await?;
         let mut runs = self.summaries(before, limit + 1, is_wanted).await?;
         let has_more = runs.len() > limit;
         runs.truncate(limit);
-        Ok(RunList { before: runs.last().filter(|_| has_more).map(|run| run.number), runs })
+        let before = runs.last().filter(|_| has_more).map(|run| run.number);
+        Ok(RunList { before, runs, has_waiting_events: !events.rows.is_empty() })
     }
 
     /// Returns whether a run has changed before a time.

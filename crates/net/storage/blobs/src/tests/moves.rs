@@ -45,6 +45,21 @@ async fn each_zone_has_a_copy_also_after_a_zone_was_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_that_move_copies_to_a_small_one_do_not_fill_it() {
+    let mut rig = Rig::new();
+    rig.add("aa").await;
+    rig.meet().await;
+    for seed in 0..40 {
+        rig.put(0, "n", 2, &noise(seed, 100_000)).await;
+    }
+    rig.capacity_bytes = Some(2 * MIB as u64);
+    rig.add("b").await;
+    rig.settle().await;
+    let percent = rig.peers(2).store.usage().unwrap().bytes * 100 / (2 * MIB as u64);
+    assert!((70..=85).contains(&percent), "{percent} %");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_coldest_blobs_move_to_a_new_node_until_the_disks_are_even() {
     let mut rig = Rig::new();
     rig.capacity_bytes = Some(3 * MIB as u64);

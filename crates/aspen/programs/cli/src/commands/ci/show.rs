@@ -77,8 +77,19 @@ pub(super) fn list(page: &RunList) -> Outcome {
         ]);
     }
     let runs: Vec<Value> = page.runs.iter().map(summary_json).collect();
-    let json = json!({ "count": runs.len(), "runs": runs, "is_truncated": page.before.is_some() });
+    let json = json!({
+        "count": runs.len(),
+        "runs": runs,
+        "is_truncated": page.before.is_some(),
+        "has_waiting_events": page.has_waiting_events,
+    });
     let outcome = table(json, &rows, "no runs. A push with the file .aspen/ci.json starts one");
+    if page.has_waiting_events {
+        return outcome.with_note(
+            "a push or a patch still waits for its run. If that lasts, the group's pipelines may have used their \
+             share of the store; the leader's log says why",
+        );
+    }
     let waits = |run: &&RunSummary| matches!(run.status, RunStatus::Queued | RunStatus::Blocked);
     let note = page
         .runs

@@ -43,7 +43,7 @@ fn requests_are_pinned() {
         is_expired: false,
     };
     let mut pins = Pins::default();
-    pins.pin(&list, &RunList { runs: vec![summary()], before: Some(12) });
+    pins.pin(&list, &RunList { runs: vec![summary()], before: Some(12), has_waiting_events: true });
     let get = GetRun { repo: repo(), number, known_version: 1, wait_ms: 2 };
     pins.pin(&get, &Run { summary: summary(), errors, jobs: vec![built] });
     pins.pin(&ReadRunLog { repo: repo(), number, job: job(), from: 1, wait_ms: 2 }, &log);

@@ -34,3 +34,9 @@ fn scrub_summary(scrub: net_blobs::ScrubStatus, count: u64, items: &str) -> Stri
         (false, None) => "never".to_owned(),
     }
 }
+
+/// Why the scrub of a node says nothing about the pass that a command has asked for, if so.
+fn scrub_fault<E>(asked: Option<&Result<u64, E>>, scrub: net_blobs::ScrubStatus) -> Option<String> {
+    let is_covered = matches!(asked, Some(Ok(pass)) if scrub.covers(*pass));
+    (!is_covered).then(|| "it has started during the scrub. Run the command again".to_owned())
+}

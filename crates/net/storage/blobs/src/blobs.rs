@@ -404,9 +404,9 @@ impl Blobs {
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
-    /// Has each node read all its blobs now, and repair the damaged ones. Returns which nodes have begun;
-    /// [`Blobs::usage`] tells how far they are.
-    pub async fn scrub(&self) -> Result<BTreeMap<NodeId, Result<(), BlobError>>, BlobError> {
+    /// Has each node read all its blobs now, and repair the damaged ones. Returns the number of each node's
+    /// pass; [`Blobs::usage`] tells how far they are.
+    pub async fn scrub(&self) -> Result<BTreeMap<NodeId, Result<u64, BlobError>>, BlobError> {
         let answers: NodeResults<_> = self.ask("scrub-all", &()).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }

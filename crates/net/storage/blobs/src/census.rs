@@ -149,6 +149,11 @@ impl Peers {
             match (&result, change) {
                 (Ok(()), _) => placed.note(change, &mut view.topology),
                 (Err(BlobError::Incomplete(_) | BlobError::Malformed(_)), _) => break,
+                // It gets no further moves until it tells its load again.
+                (Err(BlobError::DiskFull(_)), Change::Move(Move { to, .. })) => {
+                    view.topology.nodes.entry(to).and_modify(|node| node.load = None);
+                    break;
+                }
                 (Err(_), Change::Add(holder)) => placed.excluded.push(holder.node),
                 (Err(_), Change::Remove(_) | Change::Convert(..) | Change::Move(_)) => break,
             }

@@ -235,13 +235,15 @@ pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> BlobResult<Option<Blo
     peers.settle().await;
     let known: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &vec![blob]).await;
     let (nodes, answers) = (peers.nodes().len(), known.iter().filter(|(_, it)| it.is_ok()).count());
+    let why = known.iter().find_map(|(_, answer)| Some(format!(": {}", answer.as_ref().err()?)));
     let known = known.into_iter().flat_map(|(node, records)| {
         records.into_iter().flatten().flatten().map(move |record| (node, record))
     });
     let found = merged(known.filter(|(_, record)| record.hash == blob)).pop();
     if found.is_none() && (answers == 0 || nodes > answers + USUAL_REPLICAS / 2) {
         let text = format!(
-            "no node that answers has the blob, but only {answers} of {nodes} nodes answer"
+            "no node that answers has the blob, but only {answers} of {nodes} nodes answer{}",
+            why.unwrap_or_default()
         );
         return Err(BlobError::Unreachable(text));
     }

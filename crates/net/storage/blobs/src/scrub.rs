@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use net_scrub::limits::LEAST_SCRUBBED_BYTES;
 use net_scrub::{Control, Pass, Scrub, Source, State};
+use serde::{Deserialize, Serialize};
 
 use crate::groups::Finding;
 use crate::peers::Peers;
@@ -16,8 +17,14 @@ use crate::store::{Store, unix_ms};
 use crate::totals::{PIECE, POLICIES, RECORD, ROSTER, SCRUB, key};
 use crate::{BlobError, BlobHash};
 
-/// The last blob that a pass has read.
-pub(crate) type Position = Option<BlobHash>;
+/// Where a pass continues.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Position {
+    /// The last blob that it has read.
+    after: Option<BlobHash>,
+    /// The blob that it reads, and the piece up to which that blob is sound.
+    within: Option<(BlobHash, BlobHash)>,
+}
 
 /// Continues where an earlier process has stopped.
 pub(crate) fn control(segments: &Segments) -> Arc<Control<Position>> {
@@ -41,21 +48,21 @@ impl Source for Pieces {
     type Error = BlobError;
 
     async fn step(&self, pass: &mut Pass<Position>) -> BlobResult<bool> {
-        let (store, after) = (&self.0.store, pass.state.position);
+        let (store, after) = (&self.0.store, pass.state.position.after);
         store.segments.key_known().await;
         let page = store.run(move |store| read_page(store, after)).await?;
         let has_more = !page.is_empty();
         for (record, sound_bytes) in page {
             let (blob, is_kept) = (record.hash, record.wanted() > 0);
             let is_current = match sound_bytes {
-                Some(bytes) => pass.read(bytes).await,
+                Some(bytes) => pass.read(self, bytes).await,
                 None => !is_kept || self.check(record, pass).await?,
             };
             if !is_current {
                 break;
             }
             pass.state.status.items += u64::from(is_kept);
-            pass.state.position = Some(blob);
+            pass.state.position = Position { after: Some(blob), within: None };
         }
         Ok(has_more)
     }
@@ -79,10 +86,14 @@ impl Pieces {
     async fn check(&self, record: Record, pass: &mut Pass<Position>) -> BlobResult<bool> {
         let (store, blob) = (&self.0.store, record.hash);
         let (pieces, mut is_whole) = store.run(move |store| pieces_of(store, &record)).await?;
-        for piece in pieces {
+        let done = pass.state.position.within.filter(|(of, _)| *of == blob).map(|(_, piece)| piece);
+        for piece in pieces.into_iter().filter(|piece| Some(*piece) > done) {
             let bytes = store.run(move |store| read_piece(store, &piece)).await?;
             is_whole &= bytes.is_some();
-            if !pass.read(bytes.unwrap_or(0)).await {
+            if is_whole {
+                pass.state.position.within = Some((blob, piece));
+            }
+            if !pass.read(self, bytes.unwrap_or(0)).await {
                 return Ok(false);
             }
         }
@@ -134,9 +145,9 @@ fn repair_frame(store: &Store, key: &[u8]) {
     }
 }
 
-/// The pieces of a blob, each once, and whether its tree is whole.
+/// The pieces of a blob, sorted and each once, and whether its tree is whole.
 fn pieces_of(store: &Store, record: &Record) -> BlobResult<(Vec<BlobHash>, bool)> {
-    let mut pieces = std::collections::HashSet::new();
+    let mut pieces = std::collections::BTreeSet::new();
     let missing = store.walk(record, &mut |hash| {
         pieces.insert(*hash);
         Ok(true)

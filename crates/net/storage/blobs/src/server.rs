@@ -261,8 +261,7 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         Ok((fingerprint(digests.iter().copied()) != known).then_some(digests))
     });
     let service = on(service, peers, ("scrub", Access::Manage), async |peers, (): ()| {
-        peers.store.scrub.start();
-        Ok(())
+        Ok(peers.store.scrub.start())
     });
     on(service, peers, ("usage", Access::Manage), async |peers, (): ()| {
         let usage = peers.store.run(Store::usage).await?;
@@ -346,7 +345,7 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
     });
     let service = on(service, peers, ("scrub-all", Access::Manage), async |peers, (): ()| {
         peers.settle().await;
-        Ok::<NodeResults<()>, _>(peers.ask_all("scrub", &()).await)
+        Ok::<NodeResults<u64>, _>(peers.ask_all("scrub", &()).await)
     });
     let keeping = peers.clone();
     service.server_stream(

@@ -251,14 +251,13 @@ fn for_upkeep(service: Service, parts: &Arc<Parts>) -> Service {
         apart(move || parts.store.usage(zone)).await
     });
     let service = on(service, parts, "scrub", of_members, async |parts, _, (): ()| {
-        parts.store.scrub.start();
-        Ok(())
+        Ok(parts.store.scrub.start())
     });
     let service = on(service, parts, "usage-all", of_members, async |parts, _, (): ()| {
         Ok(parts.logs().ask_each::<Usage>("usage").await)
     });
     on(service, parts, "scrub-all", of_members, async |parts, _, (): ()| {
-        Ok(parts.logs().ask_each::<()>("scrub").await)
+        Ok(parts.logs().ask_each::<u64>("scrub").await)
     })
 }
 

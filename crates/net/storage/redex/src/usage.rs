@@ -49,9 +49,9 @@ impl Logs {
         self.ask_all("usage").await
     }
 
-    /// Has each node read all its replicas now, and repair the damaged ones. Returns which nodes have begun;
-    /// [`Logs::usage`] tells how far they are.
-    pub async fn scrub(&self) -> Result<ByNode<()>, LogsError> {
+    /// Has each node read all its replicas now, and repair the damaged ones. Returns the number of each
+    /// node's pass; [`Logs::usage`] tells how far they are.
+    pub async fn scrub(&self) -> Result<ByNode<u64>, LogsError> {
         self.ask_all("scrub").await
     }
 

@@ -12,6 +12,8 @@ use crate::limits::SCRUB_INTERVAL;
 /// The pass that runs on a node, or else its last pass. An item is a blob or the replica of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubStatus {
+    /// The number of the pass, from 1 on.
+    pub pass: u64,
     /// Whether a pass runs.
     pub is_running: bool,
     /// When the last whole pass ended, Unix milliseconds.
@@ -27,6 +29,12 @@ pub struct ScrubStatus {
 }
 
 impl ScrubStatus {
+    /// Whether this is the pass with a number, or a later one. A restart may bring an earlier pass back, whose
+    /// counts say nothing about new damage.
+    pub fn covers(self, pass: u64) -> bool {
+        self.pass >= pass
+    }
+
     /// Adds the metrics whose names begin with `PREFIX_scrub_`.
     pub fn measure(self, prefix: &str, out: &mut Families) {
         let ended = self.ended_ms.unwrap_or(0) as f64 / 1e3;
@@ -51,22 +59,19 @@ pub struct State<P> {
     pub(crate) is_urgent: bool,
     /// When the time until the next pass began, Unix milliseconds.
     since_ms: u64,
-    /// Counts the passes of this process.
-    #[serde(skip)]
-    pub(crate) pass: u64,
 }
 
 impl<P: Default> State<P> {
     /// The state of a store that was created at this time, Unix milliseconds.
     pub fn new(since_ms: u64) -> Self {
         let status = ScrubStatus::default();
-        Self { status, position: P::default(), is_urgent: false, since_ms, pass: 0 }
+        Self { status, position: P::default(), is_urgent: false, since_ms }
     }
 
     fn begin(&mut self, is_urgent: bool) {
-        let ended_ms = self.status.ended_ms;
-        let status = ScrubStatus { is_running: true, ended_ms, ..ScrubStatus::default() };
-        *self = Self { status, is_urgent, pass: self.pass + 1, ..Self::new(self.since_ms) };
+        let (pass, ended_ms) = (self.status.pass.saturating_add(1), self.status.ended_ms);
+        let status = ScrubStatus { pass, is_running: true, ended_ms, ..ScrubStatus::default() };
+        *self = Self { status, is_urgent, ..Self::new(self.since_ms) };
     }
 
     /// A time far in the future came from a wrong clock, so it makes a pass due as well.
@@ -95,10 +100,12 @@ impl<P: Default> Control<P> {
         Self { state: state.into(), asked: Notify::new() }
     }
 
-    /// Begins a pass at full speed, in place of any other.
-    pub fn start(&self) {
-        lock(&self.state).begin(true);
+    /// Begins a pass at full speed, in place of any other. Returns its number, for [`ScrubStatus::covers`].
+    pub fn start(&self) -> u64 {
+        let mut state = lock(&self.state);
+        state.begin(true);
         self.asked.notify_waiters();
+        state.status.pass
     }
 
     /// The counts of the running or the last pass.

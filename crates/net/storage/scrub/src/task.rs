@@ -43,16 +43,21 @@ pub struct Pass<P> {
     control: Arc<Control<P>>,
     /// Bytes since the last pause.
     burst_bytes: u64,
+    saved: Option<Instant>,
 }
 
 impl<P: Clone + Default> Pass<P> {
-    /// Counts a read, and keeps the pace. Returns `false` if another pass has taken the place of this one.
-    pub async fn read(&mut self, bytes: u64) -> bool {
+    /// Counts a read, saves the position now and then, and keeps the pace. Returns `false` if another pass has
+    /// taken the place of this one.
+    pub async fn read(&mut self, source: &impl Source<Position = P>, bytes: u64) -> bool {
         let control = self.control.clone();
         let asked = control.asked.notified();
         self.state.status.bytes += bytes;
         if !self.show() {
             return false;
+        }
+        if self.saved.is_none_or(|at| at.elapsed() >= SAVE_TIME) {
+            self.save(source).await;
         }
         self.burst_bytes += bytes.max(LEAST_SCRUBBED_BYTES);
         if self.state.is_urgent || self.burst_bytes < BURST_BYTES {
@@ -62,9 +67,15 @@ impl<P: Clone + Default> Pass<P> {
         timeout(Duration::from_micros(us), asked).await.is_err()
     }
 
+    /// A failed write is not repeated at once, since a full disk would slow each read down.
+    async fn save(&mut self, source: &impl Source<Position = P>) -> bool {
+        self.saved = Some(Instant::now());
+        source.save(self.state.clone()).await
+    }
+
     fn show(&self) -> bool {
         self.control.with(|shown| {
-            let is_current = shown.pass == self.state.pass;
+            let is_current = shown.status.pass == self.state.status.pass;
             if is_current {
                 shown.clone_from(&self.state);
             }
@@ -79,7 +90,8 @@ pub struct Scrub<S: Source> {
     pass: Pass<S::Position>,
     clock: fn() -> UnixMillis,
     started: Instant,
-    saved: Option<Instant>,
+    /// Whether the disk has the time of the next pass.
+    is_saved: bool,
 }
 
 impl<S: Source> Task for Scrub<S> {
@@ -100,8 +112,9 @@ impl<S: Source> Task for Scrub<S> {
 impl<S: Source> Scrub<S> {
     /// A task that takes the date from `clock`.
     pub fn new(source: S, control: Arc<Control<S::Position>>, clock: fn() -> UnixMillis) -> Self {
-        let pass = Pass { state: control.with(|state| state.clone()), control, burst_bytes: 0 };
-        Self { source, pass, clock, started: Instant::now(), saved: None }
+        let state = control.with(|state| state.clone());
+        let pass = Pass { state, control, burst_bytes: 0, saved: None };
+        Self { source, pass, clock, started: Instant::now(), is_saved: false }
     }
 
     /// Does the next step of a pass, if one is due. Returns whether the pass continues.
@@ -113,8 +126,8 @@ impl<S: Source> Scrub<S> {
         });
         if !self.pass.state.status.is_running {
             // The time until the first pass must not begin again with each start.
-            if self.saved.is_none() && self.started.elapsed() >= LOOK {
-                self.save().await;
+            if !self.is_saved && self.started.elapsed() >= LOOK {
+                self.is_saved = self.pass.save(&self.source).await;
             }
             return Ok(false);
         }
@@ -122,16 +135,9 @@ impl<S: Source> Scrub<S> {
         if !has_more {
             self.pass.state.end((self.clock)().0);
         }
-        let is_save_due = !has_more || self.saved.is_none_or(|at| at.elapsed() >= SAVE_TIME);
-        if self.pass.show() && is_save_due {
-            self.save().await;
+        if self.pass.show() && !has_more {
+            self.is_saved = self.pass.save(&self.source).await;
         }
         Ok(true)
-    }
-
-    async fn save(&mut self) {
-        if self.source.save(self.pass.state.clone()).await {
-            self.saved = Some(Instant::now());
-        }
     }
 }

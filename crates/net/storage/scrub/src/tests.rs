@@ -22,13 +22,15 @@ impl Source for Disk {
     type Error = Infallible;
 
     async fn step(&self, pass: &mut Pass<u64>) -> Result<bool, Infallible> {
-        if pass.state.position == ITEMS {
-            return Ok(false);
+        // One long step, as for a large file.
+        while pass.state.position < ITEMS {
+            pass.state.position += 1;
+            pass.state.status.items += 1;
+            if !pass.read(self, 1 << 20).await {
+                return Ok(true);
+            }
         }
-        pass.state.position += 1;
-        pass.state.status.items += 1;
-        pass.read(1 << 20).await;
-        Ok(true)
+        Ok(false)
     }
 
     async fn save(&self, state: State<u64>) -> bool {
@@ -67,6 +69,18 @@ async fn a_pass_that_is_asked_for_replaces_a_slow_one() {
     control.start();
     sleep(Duration::from_secs(5)).await;
     assert_eq!((control.status().is_running, control.status().bytes), (false, ITEMS << 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pass_that_a_crash_has_lost_is_not_covered_by_the_one_before() {
+    let disk = Disk::default();
+    let (control, running) = disk.start(NOW_MS);
+    let first = control.start();
+    sleep(Duration::from_secs(1)).await;
+    drop(running);
+    let lost = control.start();
+    let status = disk.start(NOW_MS).0.status();
+    assert!(!status.is_running && status.covers(first) && !status.covers(lost));
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use net_node::NodeId;
 use serde_json::{Value, json};
 
 use super::{fault, watch};
-use crate::{Column, Exit, Failure, Printer};
+use crate::{Column, Exit, Failure, Printer, scrub_fault};
 
 const COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -41,8 +41,12 @@ pub(super) async fn run(
         ));
         return ensure_all(&faults);
     }
-    let usages = watch(printer, progress, wait(blobs, progress)).await?;
-    faults.extend(usages.iter().filter_map(|(node, usage)| Some((*node, usage.clone().err()?))));
+    let usages = watch(printer, progress, wait(blobs, &begun, progress)).await?;
+    for (node, usage) in &usages {
+        if let Err(error) = usage {
+            faults.entry(*node).or_insert_with(|| error.clone());
+        }
+    }
     // Shards may be too few although each is sound.
     let may_be_lost = |usage: &Usage| usage.damaged_blobs > 0 || usage.policies != 0;
     let is_doubtful = usages.values().flatten().any(may_be_lost);
@@ -77,8 +81,8 @@ pub(super) async fn run(
     match (lost.len(), damaged.len()) {
         (0, 0) => Ok(()),
         (0, count) => Err(Failure::other(format!(
-            "{count} blobs still have a damaged copy beside a sound one. The nodes keep trying to repair them; \
-             their logs say why they cannot"
+            "{count} blobs still have a damaged copy beside a sound one. The nodes keep trying to repair them, \
+             except during a freeze; their logs say why they cannot"
         ))),
         (count, _) => Err(Failure::other(format!(
             "{count} blobs are lost: no node has a sound copy, and too few have sound shards. Store them again, or release them with \
@@ -95,9 +99,24 @@ fn ensure_all(faults: &BTreeMap<NodeId, BlobError>) -> Result<(), Failure> {
 }
 
 /// Waits until no node that answers runs a scrub.
-async fn wait(blobs: &Blobs, progress: &Progress) -> Result<Usages, BlobError> {
+async fn wait(
+    blobs: &Blobs,
+    begun: &BTreeMap<NodeId, Result<u64, BlobError>>,
+    progress: &Progress,
+) -> Result<Usages, BlobError> {
     loop {
-        let usages = blobs.usage().await?;
+        let mut usages = blobs.usage().await?;
+        for node in begun.keys() {
+            let gone = || Err(BlobError::Unreachable("it has stopped during the scrub".to_owned()));
+            usages.entry(*node).or_insert_with(gone);
+        }
+        for (node, usage) in &mut usages {
+            if let Some(text) =
+                usage.as_ref().ok().and_then(|it| scrub_fault(begun.get(node), it.scrub))
+            {
+                *usage = Err(BlobError::Unreachable(text));
+            }
+        }
         let known = || usages.values().flatten();
         progress.total.store(known().map(|usage| usage.bytes).sum(), Ordering::Relaxed);
         progress.done.store(known().map(|usage| usage.scrub.bytes).sum(), Ordering::Relaxed);

@@ -8,7 +8,7 @@ use net_node::NodeId;
 use net_redex::{ByNode, DamagedLog, Logs, LogsError, Usage};
 use serde_json::{Value, json};
 
-use crate::{Column, Exit, Failure, Printer, scrub_summary};
+use crate::{Column, Exit, Failure, Printer, scrub_fault, scrub_summary};
 
 const STATUS_COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -63,11 +63,7 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
             .note(&format!("{count} nodes read their logs; \"log status\" shows how far they are"));
         return ensure_all(&begun);
     }
-    let mut usages = logs.usage().await?;
-    while usages.values().flatten().any(|usage| usage.scrub.is_running) {
-        tokio::time::sleep(LOOK).await;
-        usages = logs.usage().await?;
-    }
+    let mut usages = wait(logs, &begun).await?;
     usages.extend(begun.into_iter().filter_map(|(node, begun)| Some((node, Err(begun.err()?)))));
     let result = ensure_all(&usages).and_then(|()| ensure_sound(&usages));
     // With --json, a failure is the only document.
@@ -83,6 +79,28 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
         printer.table(&rows, SCRUB_COLUMNS)?;
     }
     result
+}
+
+/// Waits until no node that answers runs the pass that it has begun.
+async fn wait(logs: &Logs, begun: &ByNode<u64>) -> Result<ByNode<Usage>, LogsError> {
+    loop {
+        let mut usages = logs.usage().await?;
+        for node in begun.keys() {
+            let gone = || Err(LogsError::Unreachable("it has stopped during the scrub".to_owned()));
+            usages.entry(*node).or_insert_with(gone);
+        }
+        for (node, usage) in &mut usages {
+            if let Some(text) =
+                usage.as_ref().ok().and_then(|it| scrub_fault(begun.get(node), it.scrub))
+            {
+                *usage = Err(LogsError::Unreachable(text));
+            }
+        }
+        if usages.values().flatten().all(|usage| !usage.scrub.is_running) {
+            return Ok(usages);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 fn ensure_all<T>(answers: &ByNode<T>) -> Result<(), Failure> {

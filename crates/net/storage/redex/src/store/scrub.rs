@@ -30,6 +30,8 @@ pub(crate) struct Position {
     /// The log that it reads, its next segment, and the worst that it has found there.
     #[serde(skip)]
     within: Option<(LogId, u64, Soundness)>,
+    /// The same while that log is sound. A restart continues there.
+    sound_until: Option<(LogId, u64)>,
     /// The damaged logs that are not repaired yet.
     waiting: BTreeSet<LogId>,
     /// When it had read everything.
@@ -107,13 +109,17 @@ impl Store {
             logs.find(|(id, _)| is_next(id)).map(|(id, held)| (*id, held.clone()))
         };
         let Some((id, held)) = next else { return Ok(None) };
-        let within = position.within.take().filter(|(log, ..)| *log == id);
+        let saved = position.sound_until.map(|(log, segment)| (log, segment, Soundness::Sound));
+        let within = position.within.take().or(saved).filter(|(log, ..)| *log == id);
         let (_, segment, worst) = within.unwrap_or((id, 0, Soundness::Sound));
         if let Held::Running(handle) = &*held {
             let log = handle.log.clone();
             if let Some(read) = apart(move || Ok(log.scrub(segment).map_err(LogError::Io)?)).await?
             {
                 position.within = Some((id, read.next, worst.max(read.soundness)));
+                if worst.max(read.soundness) == Soundness::Sound {
+                    position.sound_until = Some((id, read.next));
+                }
                 return Ok(Some(read.bytes));
             }
         }
@@ -176,7 +182,7 @@ impl Source for Replicas {
         }
         drop(store);
         match read {
-            Some(bytes) => _ = pass.read(bytes).await,
+            Some(bytes) => _ = pass.read(self, bytes).await,
             None => sleep(REPAIR_TIME.1).await,
         }
         Ok(true)

@@ -1,7 +1,7 @@
 //! How much of each blob or log is read through a node. Counts fade, so that old reads move nothing.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// Time after which a read counts half.
 const READS_HALF_LIFE: Duration = Duration::from_secs(600);

@@ -3,8 +3,11 @@ RIGHTS="read:blobs/ write:blobs/"
 
 # One file has shards before the drill begins, so that even a short drill harms some.
 prepare() {
-    aspen-cli blob policy shards/ --erasure 2+1 --after 0s
-    [ -s first ] || seq 50000 | aspen-cli blob put - --name shards/first >first
+    # Only once, since nodes move nothing until they have compared a changed policy.
+    if [ ! -s first ]; then
+        aspen-cli blob policy shards/ --erasure 2+1 --after 0s
+        seq 50000 | aspen-cli blob put - --name shards/first >first
+    fi
     [ "$(aspen-cli --json blob show "$(cat first)" | grep -o '"[012]:' | wc -l)" = 3 ]
 }
 

@@ -139,7 +139,7 @@ async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
             "moved_blobs": usage.moved_blobs,
             "moved_bytes": usage.moved_bytes,
             "damaged_blobs": usage.damaged_blobs,
-            "last_scrub": crate::scrub_summary(usage.scrub, usage.blobs, "blobs"),
+            "last_scrub": crate::scrubs::summary(usage.scrub, usage.blobs, "blobs"),
             "scrub": usage.scrub,
             "is_encrypted": usage.is_encrypted,
             "unencrypted_bytes": usage.unencrypted_bytes,

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use net_blobs::{BlobError, Blobs, Progress, Usage};
 use net_node::NodeId;
 use serde_json::{Value, json};
 
 use super::{fault, watch};
-use crate::{Column, Exit, Failure, Printer, scrub_fault};
+use crate::{Column, Exit, Failure, Printer, scrubs};
 
 const COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -20,8 +19,6 @@ const COLUMNS: &[Column] = &[
     ("LOST", "lost"),
     ("FAULT", "fault"),
 ];
-/// Time between two questions how far the nodes are.
-const LOOK: Duration = Duration::from_millis(250);
 
 type Usages = BTreeMap<NodeId, Result<Usage, BlobError>>;
 
@@ -41,7 +38,9 @@ pub(super) async fn run(
         ));
         return ensure_all(&faults);
     }
-    let usages = watch(printer, progress, wait(blobs, &begun, progress)).await?;
+    let ask = || usages(blobs, progress);
+    let ended = scrubs::wait(&begun, ask, |usage: &Usage| usage.scrub, BlobError::Unreachable);
+    let usages = watch(printer, progress, ended).await?;
     for (node, usage) in &usages {
         if let Err(error) = usage {
             faults.entry(*node).or_insert_with(|| error.clone());
@@ -98,31 +97,11 @@ fn ensure_all(faults: &BTreeMap<NodeId, BlobError>) -> Result<(), Failure> {
     Err(Failure::new(Exit::Timeout, text))
 }
 
-/// Waits until no node that answers runs a scrub.
-async fn wait(
-    blobs: &Blobs,
-    begun: &BTreeMap<NodeId, Result<u64, BlobError>>,
-    progress: &Progress,
-) -> Result<Usages, BlobError> {
-    loop {
-        let mut usages = blobs.usage().await?;
-        for node in begun.keys() {
-            let gone = || Err(BlobError::Unreachable("it has stopped during the scrub".to_owned()));
-            usages.entry(*node).or_insert_with(gone);
-        }
-        for (node, usage) in &mut usages {
-            if let Some(text) =
-                usage.as_ref().ok().and_then(|it| scrub_fault(begun.get(node), it.scrub))
-            {
-                *usage = Err(BlobError::Unreachable(text));
-            }
-        }
-        let known = || usages.values().flatten();
-        progress.total.store(known().map(|usage| usage.bytes).sum(), Ordering::Relaxed);
-        progress.done.store(known().map(|usage| usage.scrub.bytes).sum(), Ordering::Relaxed);
-        if known().all(|usage| !usage.scrub.is_running) {
-            return Ok(usages);
-        }
-        tokio::time::sleep(LOOK).await;
-    }
+/// The usage of each node. It also moves the progress bar.
+async fn usages(blobs: &Blobs, progress: &Progress) -> Result<Usages, BlobError> {
+    let usages = blobs.usage().await?;
+    let known = || usages.values().flatten();
+    progress.total.store(known().map(|usage| usage.bytes).sum(), Ordering::Relaxed);
+    progress.done.store(known().map(|usage| usage.scrub.bytes).sum(), Ordering::Relaxed);
+    Ok(usages)
 }

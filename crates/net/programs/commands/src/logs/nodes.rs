@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::time::Duration;
 
 use net_node::NodeId;
 use net_redex::{ByNode, DamagedLog, Logs, LogsError, Usage};
 use serde_json::{Value, json};
 
-use crate::{Column, Exit, Failure, Printer, scrub_fault, scrub_summary};
+use crate::{Column, Exit, Failure, Printer, scrubs};
 
 const STATUS_COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -28,8 +27,6 @@ const SCRUB_COLUMNS: &[Column] = &[
     ("REPAIRED", "repaired"),
     ("FAULT", "fault"),
 ];
-/// Time between two questions how far the nodes are.
-const LOOK: Duration = Duration::from_millis(250);
 
 fn rows(usages: &ByNode<Usage>, row: impl Fn(&Usage) -> Value) -> Value {
     let row = |(node, usage): (&NodeId, &Result<Usage, LogsError>)| {
@@ -49,7 +46,7 @@ pub(super) async fn status(logs: &Logs, printer: &Printer) -> Result<(), Failure
             "bytes": usage.bytes,
             "free_bytes": usage.free_bytes,
             "damaged": usage.damaged.len(),
-            "scrub": if printer.is_json() { json!(usage.scrub) } else { json!(scrub_summary(usage.scrub, usage.logs, "logs")) },
+            "scrub": if printer.is_json() { json!(usage.scrub) } else { json!(scrubs::summary(usage.scrub, usage.logs, "logs")) },
         })
     });
     printer.table(&rows, STATUS_COLUMNS)
@@ -63,7 +60,9 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
             .note(&format!("{count} nodes read their logs; \"log status\" shows how far they are"));
         return ensure_all(&begun);
     }
-    let mut usages = wait(logs, &begun).await?;
+    let mut usages =
+        scrubs::wait(&begun, || logs.usage(), |it: &Usage| it.scrub, LogsError::Unreachable)
+            .await?;
     usages.extend(begun.into_iter().filter_map(|(node, begun)| Some((node, Err(begun.err()?)))));
     let result = ensure_all(&usages).and_then(|()| ensure_sound(&usages));
     // With --json, a failure is the only document.
@@ -79,28 +78,6 @@ pub(super) async fn scrub(logs: &Logs, waits: bool, printer: &Printer) -> Result
         printer.table(&rows, SCRUB_COLUMNS)?;
     }
     result
-}
-
-/// Waits until no node that answers runs the pass that it has begun.
-async fn wait(logs: &Logs, begun: &ByNode<u64>) -> Result<ByNode<Usage>, LogsError> {
-    loop {
-        let mut usages = logs.usage().await?;
-        for node in begun.keys() {
-            let gone = || Err(LogsError::Unreachable("it has stopped during the scrub".to_owned()));
-            usages.entry(*node).or_insert_with(gone);
-        }
-        for (node, usage) in &mut usages {
-            if let Some(text) =
-                usage.as_ref().ok().and_then(|it| scrub_fault(begun.get(node), it.scrub))
-            {
-                *usage = Err(LogsError::Unreachable(text));
-            }
-        }
-        if usages.values().flatten().all(|usage| !usage.scrub.is_running) {
-            return Ok(usages);
-        }
-        tokio::time::sleep(LOOK).await;
-    }
 }
 
 fn ensure_all<T>(answers: &ByNode<T>) -> Result<(), Failure> {

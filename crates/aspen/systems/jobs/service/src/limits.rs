@@ -23,8 +23,8 @@ pub const DEFAULT_JOB_STORAGE_BYTES: usize = 8 << 30;
 pub const JOB_EXTRA_PARTS: usize = 4;
 /// Bytes that each unfinished job reserves, so that it can run and end in a full share: for its error, its
 /// progress, the name of its worker and the end of its log, or for a small result.
-pub const JOB_RESERVE_BYTES: usize = 4 << 10;
-/// Bytes of a log that come out of this reserve.
+pub const JOB_RESERVE_BYTES: usize = 5 << 10;
+/// Bytes that every log keeps. Twice as many come out of the reserve, since a stored page goes as a whole.
 pub const MIN_JOB_LOG_BYTES: usize = 1 << 10;
 /// Bytes that one value in a blob counts, whatever its reference says. No worker loads a larger one.
 pub const MAX_COUNTED_JOB_BLOB_BYTES: u32 = 256 << 20;
@@ -96,7 +96,7 @@ pub const fn with_reserves(limit: usize) -> usize {
     limit + limit / 5 + limit / 2
 }
 
-const _: () = assert!(2 * MAX_JOB_TEXT_BYTES + MIN_JOB_LOG_BYTES + 512 < JOB_RESERVE_BYTES);
+const _: () = assert!(2 * MAX_JOB_TEXT_BYTES + 2 * MIN_JOB_LOG_BYTES + 512 < JOB_RESERVE_BYTES);
 const _: () = assert!(2 * MAX_JOB_VALUE_BYTES < MAX_JOB_REQUEST_BYTES);
 const _: () = assert!(MAX_JOB_TURN_ROWS + MAX_JOB_LOG_PAGES as usize + 16 <= MAX_BATCH_OPERATIONS);
 const _: () = assert!(MAX_JOB_TURN_BYTES + MAX_JOB_REQUEST_BYTES + (1 << 20) < MAX_COMMAND_BYTES);

@@ -22,8 +22,8 @@ use aspen_part::Reference;
 
 use super::JobTable;
 use crate::limits::{
-    DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS, JOB_RESERVE_BYTES, MAX_COUNTED_JOB_BLOB_BYTES,
-    MIN_JOB_LOG_BYTES,
+    DEFAULT_JOB_STORAGE_BYTES, JOB_EXTRA_PARTS, JOB_LOG_PAGE_BYTES, JOB_RESERVE_BYTES,
+    MAX_COUNTED_JOB_BLOB_BYTES, MIN_JOB_LOG_BYTES,
 };
 use crate::rows::{self, Row, Stored};
 use crate::{NewJob, Shares, Team};
@@ -95,7 +95,8 @@ pub(super) fn open_bytes(row: &Row, row_bytes: usize) -> usize {
     let job = &row.job;
     let texts = [&job.error, &job.worker].into_iter().flatten();
     let texts = texts.chain(job.progress.as_ref().map(|progress| &progress.message));
-    let used = texts.map(String::len).sum::<usize>() + row.kept_log_bytes().min(MIN_JOB_LOG_BYTES);
+    let log = row.kept_log_bytes().min(2 * MIN_JOB_LOG_BYTES);
+    let used = texts.map(String::len).sum::<usize>() + log;
     finished_bytes(row, row_bytes) + JOB_RESERVE_BYTES - used
 }
 
@@ -161,7 +162,9 @@ impl JobTable {
         let (stored, kept) = (&self.room.stored, row.kept_log_bytes());
         match stored.allows(&row.team, more + stored.used(&row.team) / 4) {
             true => kept + more,
-            false => kept.max(MIN_JOB_LOG_BYTES),
+            // A short log may keep more than its room for a while. That must not become its next room.
+            false if kept < JOB_LOG_PAGE_BYTES + MIN_JOB_LOG_BYTES => MIN_JOB_LOG_BYTES,
+            false => kept,
         }
     }
 

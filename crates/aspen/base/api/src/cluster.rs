@@ -275,7 +275,24 @@ record! {
     pub struct Done {}
 }
 
+/// The one name that people see for a member: that of its machine, such as `db-1`. Members that share a machine
+/// get their numbers too, as in `db-1/2`. A member whose machine is unknown is `node-2`.
+pub fn member_name(node: MemberId, machines: &[Machine]) -> String {
+    match machines.iter().find(|machine| machine.node_id == node) {
+        None => format!("node-{node}"),
+        Some(Machine { name, .. }) => match machines.iter().filter(|it| it.name == *name).count() {
+            1 => name.clone(),
+            _ => format!("{name}/{node}"),
+        },
+    }
+}
+
 impl MembersResult {
+    /// See [`member_name`].
+    pub fn name(&self, node: MemberId) -> String {
+        member_name(node, &self.machines)
+    }
+
     /// What the machine of a member is called, if that is known.
     pub fn machine(&self, node: MemberId) -> Option<&str> {
         let machine = self.machines.iter().find(|machine| machine.node_id == node);
@@ -388,7 +405,7 @@ request! {
     pub struct PromoteLearner {
         /// The learner.
         pub learner_id: MemberId,
-        /// The voter that leaves in the same change.
+        /// The voter that leaves in the same change, as with [`RemoveMember`].
         pub replace_node: Option<MemberId>,
         /// Whether neither the last change of the voters nor what the learner lacks matters.
         pub is_force: bool,
@@ -398,10 +415,12 @@ request! {
     kind: |_| Kind::Membership;
     needs: |_| Needs::Admin("change the cluster");
 
-    /// Replaces the set of voters by joint consensus.
+    /// Replaces the set of voters by joint consensus. Voters that are not listed leave as with [`RemoveMember`].
     pub struct ChangeMembership {
         /// The voters afterwards; each must be known.
         pub members: Vec<MemberId> [MAX_VOTERS],
+        /// Whether members leave at once, although data or a majority may be lost.
+        pub accepts_loss: bool = false,
     }
     number: family::CLUSTER, 5;
     reply: ClusterStateResult;
@@ -423,20 +442,25 @@ request! {
     /// Removes a member for good: its identity is refused from now on. A node with an empty data
     /// folder has a new one.
     pub struct ExpungeNode {
-        /// The member.
+        /// The member. It leaves as with [`RemoveMember`].
         pub node_id: MemberId,
+        /// Whether members leave at once, although data or a majority may be lost.
+        pub accepts_loss: bool = false,
     }
     number: family::CLUSTER, 9;
     reply: ClusterStateResult;
     kind: |_| Kind::Membership;
     needs: |_| Needs::Admin("change the cluster");
 
-    /// Takes a learner out of the cluster. It can be added again, unlike an expunged node.
+    /// Takes a member out of the cluster. It can be added again, unlike an expunged node.
     ///
-    /// `NOT_FOUND` if there is no such member, `CONFLICT` if it votes.
-    pub struct RemoveLearner {
-        /// The learner.
+    /// `HANDING_OVER` while the member gives its data to others: repeat the request until it succeeds.
+    /// `CONFLICT` if data or a majority would be lost, and during a freeze. `NOT_FOUND` if it is no member.
+    pub struct RemoveMember {
+        /// The member.
         pub node_id: MemberId,
+        /// Whether members leave at once, although data or a majority may be lost.
+        pub accepts_loss: bool = false,
     }
     number: family::CLUSTER, 10;
     reply: ClusterStateResult;

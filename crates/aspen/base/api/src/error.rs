@@ -63,6 +63,9 @@ numbers! {
         /// The data disks lack room for what was to be written. What frees space is still carried out, and
         /// other writes as soon as there is room.
         DiskFull = 22 as "DISK_FULL",
+        /// The members do not change yet, since some hand over their data first. They continue while the
+        /// request is repeated.
+        HandingOver = 23 as "HANDING_OVER",
     }
 }
 
@@ -92,6 +95,7 @@ impl ErrorCode {
             | Self::FeatureDisabled
             | Self::Unsupported
             | Self::InternalError
+            | Self::HandingOver
             | Self::DiskFull => false,
         }
     }

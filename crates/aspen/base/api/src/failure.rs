@@ -24,6 +24,7 @@ impl From<ApiError> for Failure {
             }
             ErrorCode::NotFound => Exit::NotFound,
             ErrorCode::Conflict
+            | ErrorCode::HandingOver
             | ErrorCode::Compacted
             | ErrorCode::DiskFull
             | ErrorCode::InternalError => Exit::Failed,
@@ -35,7 +36,7 @@ impl From<ApiError> for Failure {
             }
             ErrorCode::NotLeader => {
                 "; no leader was found. A majority of the voters may be down. Check with \
-                 \"aspen-cli cluster status\" and \"aspen-cli cluster health --node ID\""
+                 \"aspen-cli cluster status\" and \"aspen-cli cluster health\""
             }
             ErrorCode::Compacted => "; use a newer revision, or none",
             ErrorCode::NoQuorum => {

@@ -4,19 +4,30 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MAX_TEXT_ANSWER_BYTES;
-use crate::{Kind, Needs, family, record, request};
+use crate::limits::{MAX_CLUSTER_PEERS, MAX_TEXT_ANSWER_BYTES};
+use crate::{Kind, MemberId, Needs, family, record, request};
+
+/// Bytes of the cursor of a list of lost things. It has a key, as a list of numbers.
+const MAX_CURSOR_BYTES: usize = 64 << 10;
 
 record! {
-    /// The answer to [`GetStatus`].
+    /// The answer to [`GetStatus`], [`GetVerdict`] and [`ListLost`].
     pub struct StatusResult {
-        /// A [`ClusterStatus`] as JSON, at most 1 MiB.
+        /// The JSON that the request names, at most 1 MiB.
         pub json: String [MAX_TEXT_ANSWER_BYTES],
+    }
+
+    /// The answer to [`GetHandover`].
+    pub struct HandoverResult {
+        /// Logs, blobs and daemons that are left.
+        pub left: u64,
+        /// Their bytes.
+        pub bytes: u64,
     }
 }
 
 request! {
-    /// Asks a member how the cluster is. The member asks all others.
+    /// Asks a member for a [`ClusterStatus`]. The member asks all others.
     pub struct GetStatus {
         /// Whether the answer names locks, queues, services, plugins and jobs, which not every caller may list.
         pub has_names: bool,
@@ -29,7 +40,43 @@ request! {
         false => Needs::AnyToken,
     };
     // For silent members, and for a second look to compare with.
-    waits: |_| 3_000;
+    waits: |_| 6_000;
+
+    /// Asks a member for the verdict about all members and all data: a `net_health::Verdict`.
+    pub struct GetVerdict {
+        /// Whether the answer names logs, files and daemons, which not every caller may list.
+        pub has_names: bool,
+        /// If there are any, the answer has only what would go wrong without these members.
+        pub without: Vec<MemberId> [MAX_CLUSTER_PEERS],
+        /// Whether they would never return.
+        pub is_for_good: bool,
+    }
+    number: family::STATUS, 1;
+    reply: StatusResult;
+    kind: |_| Kind::Local;
+    needs: |verdict| match verdict.has_names || !verdict.without.is_empty() {
+        true => Needs::Admin("check all data"),
+        false => Needs::AnyToken,
+    };
+    waits: |_| 6_000;
+
+    /// Asks for the next things without a good copy: a `net_host::health::LostPage`.
+    pub struct ListLost {
+        /// The `next` of the page before, as JSON.
+        pub after: Option<String> [MAX_CURSOR_BYTES],
+    }
+    number: family::STATUS, 2;
+    reply: StatusResult;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("check all data");
+    waits: |_| 10_000;
+
+    /// Asks how much the members that are being removed have yet to hand over.
+    pub struct GetHandover {}
+    number: family::STATUS, 3;
+    reply: HandoverResult;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("change the cluster");
 }
 
 /// The state of a whole cluster at one moment. Names of fields are part of `/status.json`.
@@ -38,7 +85,7 @@ request! {
 pub struct ClusterStatus {
     /// The start of the cluster's id; absent if the node belongs to no cluster.
     pub cluster: Option<String>,
-    /// `healthy`, `degraded` or `unhealthy`.
+    /// The verdict: `healthy`, `degraded`, `unknown` or `unhealthy`.
     pub health: String,
     /// One sentence.
     pub summary: String,
@@ -92,6 +139,8 @@ pub struct ClusterStatus {
 pub struct MemberStatus {
     /// Its number.
     pub node_id: u64,
+    /// Its name for people.
+    pub name: String,
     /// The name of its machine.
     pub machine: Option<String>,
     /// Where others reach it.

@@ -13,6 +13,7 @@ pub(crate) fn is_definitive(code: ErrorCode) -> bool {
         | ErrorCode::NotFound
         | ErrorCode::Conflict
         | ErrorCode::Compacted
+        | ErrorCode::HandingOver
         | ErrorCode::SessionExpired => true,
         ErrorCode::NotLeader
         | ErrorCode::NotInitialized

@@ -288,6 +288,7 @@ impl Requests {
             | ErrorCode::Compacted
             | ErrorCode::NotFound
             | ErrorCode::Conflict
+            | ErrorCode::HandingOver
             | ErrorCode::SessionExpired
             // The leader speaks for all, and waiting does not make room.
             | ErrorCode::DiskFull

@@ -32,7 +32,9 @@ fn status(code: ErrorCode) -> StatusCode {
         ErrorCode::Unauthorized => StatusCode::UNAUTHORIZED,
         ErrorCode::Forbidden => StatusCode::FORBIDDEN,
         ErrorCode::NotFound => StatusCode::NOT_FOUND,
-        ErrorCode::Conflict | ErrorCode::SessionExpired => StatusCode::CONFLICT,
+        ErrorCode::Conflict | ErrorCode::HandingOver | ErrorCode::SessionExpired => {
+            StatusCode::CONFLICT
+        }
         ErrorCode::Compacted => StatusCode::GONE,
         ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         ErrorCode::RateLimited => StatusCode::TOO_MANY_REQUESTS,

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 
 /// The certificate of a door, and how the door speaks TLS 1.2 and 1.3.
 #[derive(Clone)]
-pub struct Tls(TlsAcceptor);
+pub struct Tls(TlsAcceptor, Arc<[CertificateDer<'static>]>);
 
 /// The certificate authorities whose clients a door trusts.
 #[derive(Clone, Debug)]
@@ -146,27 +146,35 @@ impl Tls {
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(invalid_pem(key))?;
-        let pair = CertifiedKey::from_der(chain, private, &ring::default_provider());
+        let pair = CertifiedKey::from_der(chain.clone(), private, &ring::default_provider());
         let pair = pair.map_err(|source| TlsError::Pair {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             source,
         })?;
-        Ok(Self::new(Arc::new(SingleCertAndKey::from(pair)), &[], None))
+        Ok(Self(Self::acceptor(Arc::new(SingleCertAndKey::from(pair)), &[], None), chain.into()))
+    }
+
+    /// The certificates that it shows, in DER.
+    pub fn chain(&self) -> impl Iterator<Item = &[u8]> {
+        self.1.iter().map(|certificate| &certificate[..])
     }
 
     /// The same certificate for a door that speaks these protocols (ALPN), the preferred protocol first, and
     /// accepts the client certificates of an authority. Clients of gRPC insist on `h2`.
     #[must_use]
     pub fn with(&self, protocols: &[&str], clients: Option<&ClientAuthority>) -> Self {
-        Self::new(self.0.config().cert_resolver.clone(), protocols, clients)
+        Self(
+            Self::acceptor(self.0.config().cert_resolver.clone(), protocols, clients),
+            self.1.clone(),
+        )
     }
 
-    fn new(
+    fn acceptor(
         certificate: Arc<dyn ResolvesServerCert>,
         protocols: &[&str],
         clients: Option<&ClientAuthority>,
-    ) -> Self {
+    ) -> TlsAcceptor {
         let verifier =
             clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| ca.verifier.clone());
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -180,6 +188,6 @@ impl Tls {
             // A resumed session would skip the check whether the client's certificate has expired.
             config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         }
-        Self(TlsAcceptor::from(Arc::new(config)))
+        TlsAcceptor::from(Arc::new(config))
     }
 }

@@ -25,6 +25,9 @@ pub type Digest = [u8; 32];
 /// Finds the blobs that a value needs.
 type BlobsOf<V> = fn(&V) -> Vec<Digest>;
 
+/// Finds the ids that a row has a name for, each with that name.
+type AliasesOf<K, V> = fn(K, V) -> Vec<(String, String)>;
+
 /// Finds the name and the lineage of a credential.
 type CredentialOf<K, V> = fn(K, V) -> (String, Lineage);
 
@@ -35,6 +38,8 @@ pub struct Table<K: 'static, V: 'static> {
     encode: fn(&V) -> Result<Bytes, String>,
     decode: fn(Bytes) -> Result<V, String>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
+    kind: Option<&'static str>,
+    aliases: Option<AliasesOf<K, V>>,
     credentials: Option<(&'static str, CredentialOf<K, V>)>,
     columns: &'static [Column<K, V>],
     readers: Readers<K, V>,
@@ -112,6 +117,8 @@ impl<K, V> Table<K, V> {
             encode,
             decode,
             blobs: None,
+            kind: None,
+            aliases: None,
             credentials: None,
             columns: &[],
             readers,
@@ -146,6 +153,19 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn blobs(self, name: &'static str, of: BlobsOf<V>) -> Self {
         Self { blobs: Some((name, of)), ..self }
+    }
+
+    /// Says what users lose with the blob of a row, such as an `object`. Health names that thing by the parts of
+    /// the row's key, or by the [alias](Self::aliases) of the first part.
+    #[must_use]
+    pub const fn known_as(self, kind: &'static str) -> Self {
+        Self { kind: Some(kind), ..self }
+    }
+
+    /// Declares the names that rows give to the ids in the keys of other tables, as pairs of id and name.
+    #[must_use]
+    pub const fn aliases(self, of: AliasesOf<K, V>) -> Self {
+        Self { aliases: Some(of), ..self }
     }
 
     /// Declares that each row is a credential of a kind, such as `S3 access key`. `of` gives its name,
@@ -276,6 +296,15 @@ pub trait AnyTable: Send + Sync {
     /// The blobs that a row needs. `INTERNAL_ERROR` if the row is damaged.
     fn blobs_of(&self, key: &Key, value: Bytes) -> Result<Vec<Digest>, ApiError>;
 
+    /// See [`Table::known_as`].
+    fn kind(&self) -> Option<&'static str>;
+
+    /// Whether its rows have [aliases](Table::aliases).
+    fn has_aliases(&self) -> bool;
+
+    /// The aliases of a row; none if it is damaged.
+    fn aliases_of(&self, key: &Key, value: Bytes) -> Vec<(String, String)>;
+
     /// The kind of its rows, if they are credentials.
     fn credential_kind(&self) -> Option<&'static str>;
 
@@ -317,6 +346,19 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
     fn blobs_of(&self, key: &Key, value: Bytes) -> Result<Vec<Digest>, ApiError> {
         let value = self.decode(key, value)?;
         Ok(self.blobs.map_or_else(Vec::new, |(_, of)| of(&value)))
+    }
+
+    fn kind(&self) -> Option<&'static str> {
+        self.kind
+    }
+
+    fn has_aliases(&self) -> bool {
+        self.aliases.is_some()
+    }
+
+    fn aliases_of(&self, key: &Key, value: Bytes) -> Vec<(String, String)> {
+        let of = |of: AliasesOf<K, V>| Some(of(self.parse(key)?, self.decode(key, value).ok()?));
+        self.aliases.and_then(of).unwrap_or_default()
     }
 
     fn credential_kind(&self) -> Option<&'static str> {

@@ -48,7 +48,7 @@ use clap::Subcommand;
 use net_console::Shell;
 
 pub(crate) use barrier::BarrierCommand;
-pub(crate) use cluster::ClusterCommand;
+pub(crate) use cluster::ClusterArguments;
 pub(crate) use counter::CounterCommand;
 pub(crate) use dns::DnsCommand;
 pub(crate) use election::ElectionCommand;
@@ -195,8 +195,7 @@ pub(crate) enum OfCluster {
     #[command(subcommand)]
     Table(table::TableCommand),
     /// Inspect and change the cluster.
-    #[command(subcommand)]
-    Cluster(ClusterCommand),
+    Cluster(ClusterArguments),
     /// Watch the cluster live: members, rates, latencies, holders of locks, queues and services.
     #[command(after_help = "\
 Examples:
@@ -223,7 +222,7 @@ pub(crate) fn uses_saved_token(command: &OfCluster) -> bool {
 pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
     match command {
         OfCluster::Kv(arguments) => kv::check(&arguments.command),
-        OfCluster::Cluster(command) => cluster::check(command),
+        OfCluster::Cluster(arguments) => cluster::check(&arguments.command),
         OfCluster::Plugin(command) => plugin::check(command),
         OfCluster::Lease(_)
         | OfCluster::Counter(_)

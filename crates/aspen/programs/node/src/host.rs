@@ -2,32 +2,32 @@
 
 use std::sync::Arc;
 
+use aspen_api::service::Services;
 use aspen_cluster::ClusterNode;
-use aspen_logs::{Faults, ListId, LogService};
+use aspen_door::Tls;
+use aspen_logs::{ListId, LogService};
 use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;
 use net_blobs::{Access, StorageOptions, Teams};
+use net_host::health::Monitor;
 use net_host::{Host, HostError, HostOptions};
 use net_node::NodeId;
 
-use crate::{counter, maintenance};
+use crate::{counter, health, maintenance};
 
 /// The clients that were let in.
 #[derive(Clone, Default)]
 pub(crate) struct Clients {
     pub(crate) blobs: aspen_blobs::Clients,
     pub(crate) logs: aspen_logs::Clients,
-    /// The faults of the logs and of the blobs of this member, once it stores some.
-    log_faults: Faults,
-    blob_faults: Faults,
 }
 
 impl Clients {
     /// The services that let clients in.
     pub(crate) fn part(&self, site: &Site) -> Part {
-        aspen_blobs::part(site, self.blobs.clone(), self.blob_faults.clone())
-            .and(LogService { clients: self.logs.clone(), faults: self.log_faults.clone() })
-            .tables(&[&aspen_logs::NAMES])
+        aspen_blobs::part(site, self.blobs.clone())
+            .and(LogService { clients: self.logs.clone() })
+            .tables(&[&aspen_logs::NAMES, &aspen_logs::MEMBER_CHANGES, &crate::members::LEAVING])
     }
 }
 
@@ -48,8 +48,9 @@ pub(crate) async fn start(
     site: &Site,
     node: &ClusterNode,
     clients: &Clients,
-    cache_bytes: Option<u64>,
-) -> Result<Host, HostError> {
+    (cache_bytes, tls): (Option<u64>, Option<&Tls>),
+    services: Services,
+) -> Result<(Host, Monitor), HostError> {
     let (asked, mesh) = (node.clone(), &site.mesh);
     let members = Arc::new(move || {
         let members = asked.cluster_state().nodes;
@@ -93,9 +94,7 @@ pub(crate) async fn start(
     let options = HostOptions { logs, blobs, daemons, secret: None, remains };
     let mut host = Host::start(mesh, &site.folder, options).await?;
     host.answer(mesh, may_ask)?;
-    host.show(mesh, may_watch)?;
-    // They are new, so nothing else has set them.
-    let _ = clients.log_faults.set(Box::new(host.logs().health()));
-    let _ = clients.blob_faults.set(Box::new(host.blobs().health()));
-    Ok(host)
+    let health = health::options(site, node, services, (host.blobs().inventory(), tls));
+    let monitor = host.show(mesh, may_watch, health)?;
+    Ok((host, monitor))
 }

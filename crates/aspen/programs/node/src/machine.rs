@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,18 +20,27 @@ use prometheus::core::Collector;
 const PART: &str = "machine";
 /// Time between two looks at the names of machines; less than the mesh remembers a node that is gone.
 const LOOK: Duration = Duration::from_secs(15);
+/// The same while a name is missing.
+const SEARCH: Duration = Duration::from_secs(1);
 
 /// The names of the members' machines. A machine that is off says its name no more, and then it matters most.
 #[derive(Clone)]
 pub(crate) struct Machines {
     mesh: MeshNode,
     known: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    /// Has them for the next start, as JSON by node id.
+    file: PathBuf,
 }
 
 impl Machines {
-    /// The machines that the mesh tells of.
-    pub(crate) fn of(mesh: &MeshNode) -> Self {
-        Self { mesh: mesh.clone(), known: Arc::default() }
+    /// The machines that the mesh tells of, and those that a data folder remembers.
+    pub(crate) fn of(mesh: &MeshNode, folder: &Path) -> Self {
+        let file = folder.join("machines");
+        // The names come back with their machines if the file is lost.
+        let stored = fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let stored: BTreeMap<u64, String> = stored.unwrap_or_default();
+        let known = stored.into_iter().map(|(id, name)| (NodeId(id), name)).collect();
+        Self { mesh: mesh.clone(), known: Arc::new(Mutex::new(known)), file }
     }
 
     /// The name of each machine that is known.
@@ -44,18 +53,31 @@ impl Machines {
 
     /// Keeps the names of the members' machines in mind.
     pub(crate) async fn keep(self, node: ClusterNode) {
+        let mut changes = node.watch_members();
         loop {
-            self.learn(&node.member_nodes());
-            tokio::time::sleep(LOOK).await;
+            let (members, before) = (node.member_nodes(), lock(&self.known).clone());
+            let known = self.learn(&members);
+            if known != before {
+                let all: BTreeMap<u64, &String> =
+                    known.iter().map(|(id, name)| (id.0, name)).collect();
+                let text = serde_json::to_vec(&all).unwrap_or_default();
+                let file = self.file.clone();
+                let _ = tokio::task::spawn_blocking(move || fs::write(file, text)).await;
+            }
+            let pause = if known.len() < members.len() { SEARCH } else { LOOK };
+            if tokio::time::timeout(pause, changes.changed()).await == Ok(false) {
+                return;
+            }
         }
     }
 
-    fn learn(&self, members: &[NodeId]) {
+    fn learn(&self, members: &[NodeId]) -> BTreeMap<NodeId, String> {
         let named = members.iter().filter_map(|id| Some((*id, self.mesh.machine_of(*id)?)));
         let named: Vec<_> = named.collect();
         let mut known = lock(&self.known);
         known.retain(|id, _| members.contains(id));
         known.extend(named);
+        known.clone()
     }
 }
 

@@ -44,11 +44,11 @@ struct Yield {
 impl Task for Yield {
     async fn reconcile(&mut self) -> Duration {
         let conditions = self.reconciler.conditions();
-        if !conditions.is_in_maintenance(self.node.info().addr.entity_id.node_id()) {
+        if !conditions.is_stopping(self.node.info().addr.entity_id.node_id()) {
             return IDLE;
         }
         let is_fit = |member: &&ClusterMember| {
-            member.is_voter && !conditions.is_in_maintenance(member.addr.entity_id.node_id())
+            member.is_voter && !conditions.is_stopping(member.addr.entity_id.node_id())
         };
         let members = self.node.cluster_state().nodes;
         let fit: Vec<MemberId> =
@@ -56,7 +56,7 @@ impl Task for Yield {
         if self.node.is_leader()
             && !fit.is_empty()
             && let Some(begun) =
-                self.reconciler.begin("hand over", LEADERSHIP, "this node is in maintenance")
+                self.reconciler.begin("hand over", LEADERSHIP, "this node is about to stop")
         {
             begun.end(
                 self.node

@@ -40,10 +40,11 @@ use crate::http::{self, HttpSettings};
 use crate::identity::{Identity, IdentityError, random};
 use crate::machine::{self, Machines};
 use crate::maintenance;
+use crate::members::{Guard, Member};
 use crate::protected::Protected;
 use crate::run_error::RunError;
 use crate::settings::{Settings, SettingsError, StorageBackend};
-use crate::status::{self, Cluster, StatusService};
+use crate::status::{self, Cluster, ClusterAccess, StatusService};
 use crate::ticket_file::TicketFile;
 
 /// Time for requests under way when the node stops.
@@ -122,8 +123,9 @@ impl Parts {
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let disk = NodeDisk { disk, has_run: known.is_some(), backup };
-        let machines = Machines::of(&mesh);
-        let node = start_node(&settings, &identity, &machines, &mesh, addr, disk).await?;
+        let machines = Machines::of(&mesh, &folder);
+        let guard = Arc::new(Guard::default());
+        let node = start_node(&settings, &identity, (&machines, &guard), &mesh, addr, disk).await?;
         // Presence, logs and blobs must not follow a wrong clock either.
         set_wall_clock(node.clone());
         let naming = tokio::spawn(machines.keep(node.clone()));
@@ -160,7 +162,6 @@ impl Parts {
         }
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
-        whole.begin(Cluster::new(node.clone(), mesh.clone(), server.services(Origin::Process)));
         let callers =
             settings.http.services(&server, settings.tokens.is_required, &site.check_token);
         let mut pages = http::pages(settings.http.origin() == Origin::Process);
@@ -170,15 +171,26 @@ impl Parts {
         let http = doors.open(door, settings.http.config()).await?;
         http::publish_address(&folder, http);
         metrics.register(machine::collector(settings.http.page(http, own)))?;
-        let host = host::start(&site, &node, &clients, settings.blob_cache_bytes).await?;
+        let own_services = server.services(Origin::Process);
+        let options = (settings.blob_cache_bytes, settings.http.tls.as_ref());
+        let (host, monitor) =
+            host::start(&site, &node, &clients, options, own_services.clone()).await?;
+        crate::recover::finish(&folder, &node, &host).await?;
+        metrics.register(monitor.collector())?;
+        let reach =
+            ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
+        whole.begin(Cluster::new(reach, monitor.clone()));
+        let reconciler = host.reconciler().clone();
+        let member = Arc::new(Member { node: node.clone(), monitor, reconciler });
+        guard.begin(&member);
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
-        let own_services = server.services(Origin::Process);
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
         let mut work = JoinSet::new();
         for task in part.work {
             work.spawn_on(task, &site.pool);
         }
+        work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
         work.spawn(node.clone().follow_revocations());
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
@@ -461,7 +473,7 @@ fn ensure_no_backup(identity: &Identity) -> Result<(), IdentityError> {
 async fn start_node(
     settings: &Settings,
     identity: &Identity,
-    machines: &Machines,
+    (machines, guard): (&Machines, &Arc<Guard>),
     mesh: &MeshNode,
     addr: PeerAddr,
     NodeDisk { disk, has_run, backup }: NodeDisk,
@@ -487,6 +499,7 @@ async fn start_node(
         },
         has_run,
         machine_of: machines.names(),
+        member_guard: Some(guard.clone()),
         ..ClusterConfig::new(identity.member_id, addr, disk)
     };
     let transport = Arc::new(MeshTransport::new(mesh.clone()));

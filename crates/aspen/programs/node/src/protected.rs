@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 13] = [
+const PROTECTED: [(&str, &str); 15] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "repo"),
     ("_system:s3:key:", "s3 key"),
@@ -22,6 +22,9 @@ const PROTECTED: [(&str, &str); 13] = [
     // These decide who can be a member, and members get the seal key.
     ("_sys:mesh-secret:", "cluster rotate-secret"),
     ("_sys:expunged/", "cluster expunge"),
+    // The audit, and the marks that make members hand their data over.
+    ("_sys:member-change/", "cluster"),
+    ("_sys:leaving/", "cluster remove"),
     // A forged reply would tell a client that its change has happened.
     ("_sys:reply/", "help"),
     // These start commands on workers.

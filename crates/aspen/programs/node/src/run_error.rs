@@ -94,6 +94,9 @@ pub(crate) enum RunError {
          cluster beside it; start this node as always, or replace it"
     )]
     NotLost(String),
+    /// The operator has not agreed to a recovery.
+    #[error("nothing was changed. If the other members will never run again, add --yes")]
+    Unconfirmed,
     /// The other members know another process, or a later state of the folder.
     #[error("{why}")]
     Refused { node: MemberId, why: Refused },
@@ -156,6 +159,7 @@ impl RunError {
             | Self::Host(_)
             | Self::Init(_)
             | Self::NotLost(_)
+            | Self::Unconfirmed
             | Self::OlderLogs { .. }
             | Self::Ended(_)
             | Self::Tables(_)

@@ -31,7 +31,7 @@ fn judge(code: ErrorCode) -> (ErrorKind, &'static str) {
         }
         ErrorCode::Compacted => (ErrorKind::NotFound, "Read the keys, and watch from then on"),
         ErrorCode::NotFound => (ErrorKind::NotFound, ""),
-        ErrorCode::Conflict => (ErrorKind::Conflict, ""),
+        ErrorCode::Conflict | ErrorCode::HandingOver => (ErrorKind::Conflict, ""),
         ErrorCode::InternalError => (ErrorKind::Internal, ""),
     }
 }

@@ -41,5 +41,5 @@ pub use node::{
 pub use rows::TABLES;
 pub use runtime::{Blocking, seed_this_thread};
 pub use server::{ClusterServices, RequestServer};
-pub use services::{MembersService, NodeService, core_services};
+pub use services::{MemberGuard, MembersService, NodeService, Proposal, core_services};
 pub use state::{Rows, Slice, StoreError, StoreTables, StoreView};

@@ -18,7 +18,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 pub use manual::{Shell, completions, write_man_pages};
-pub use progress::watch;
+pub use progress::{Countdown, watch};
 pub use screen::Screen;
 pub use table::Table;
 pub use units::{Number, age, size};

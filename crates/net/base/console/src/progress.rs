@@ -40,3 +40,29 @@ pub async fn watch<T>(is_hidden: bool, progress: &Progress, work: impl Future<Ou
     bar.finish_and_clear();
     done
 }
+
+/// A bar for work that tells only how much is left. It disappears when it is dropped.
+pub struct Countdown(ProgressBar);
+
+impl Countdown {
+    /// An empty bar.
+    pub fn new(is_hidden: bool) -> Self {
+        let bar = if is_hidden { ProgressBar::hidden() } else { ProgressBar::new(1) };
+        let style = ProgressStyle::with_template("[{bar:30}] {elapsed}  {msg}");
+        Self(bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())))
+    }
+
+    /// Shows what is left, as a part of the most that was ever left.
+    pub fn set(&self, left: u64, text: String) {
+        let all = self.0.length().unwrap_or(0).max(left);
+        self.0.set_length(all);
+        self.0.set_position(if all > 1 { all - left } else { 0 });
+        self.0.set_message(text);
+    }
+}
+
+impl Drop for Countdown {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
+}

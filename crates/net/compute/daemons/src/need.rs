@@ -150,7 +150,7 @@ pub(crate) fn need(
     let mut standbys = 0;
     for (node, nearby) in nodes {
         let is_extra = found.keeps.contains_key(node) || standbys >= history.group.standbys;
-        let is_gone = nearby.is_lost() || conditions.is_in_maintenance(NodeId(*node));
+        let is_gone = nearby.is_lost() || conditions.is_stopping(NodeId(*node));
         if nearby.is_standby && !is_gone && !is_extra {
             found.keeps.insert(*node, true);
             standbys += 1;
@@ -164,7 +164,7 @@ pub(crate) fn need(
         let until = since.map(|since| since + GIVEN_UP);
         found.look_at = until.filter(|until| *until > now);
         until.filter(|until| *until <= now).map(|_| Need::Stay { target })
-    } else if let Some(host) = host.filter(|host| conditions.is_in_maintenance(NodeId(*host))) {
+    } else if let Some(host) = host.filter(|host| conditions.is_stopping(NodeId(*host))) {
         Some(Need::Away { host })
     } else {
         (standbys < history.group.standbys).then_some(Need::Standby)

@@ -426,7 +426,7 @@ impl Mesh for NodeWorld {
     }
 
     fn title(&self, node: u64) -> String {
-        let id = NodeId(node);
-        self.node.machine_of(id).map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
+        // Commands put the name of its machine in place of the id.
+        format!("node {}", NodeId(node))
     }
 }

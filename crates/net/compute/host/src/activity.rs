@@ -1,4 +1,4 @@
-//! What each node is responsible for, for people who watch the mesh: daemons, logs, actions and faults.
+//! What each node is responsible for, for people who watch the mesh: daemons, logs and actions.
 //!
 //! One node is responsible for each daemon and each log. So the answers of all nodes together describe the
 //! whole mesh, and no node needs to know all of it. A command asks one node, which asks the others.
@@ -16,20 +16,22 @@ use std::sync::{Arc, Mutex, Weak};
 
 use net_daemons::{DaemonHost, DaemonInfo};
 use net_disk::{Disk, FsDisk};
+use net_health::{Question, Verdict};
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, ServeError, Served, Status};
 use net_reconcile::{Action, Conditions, Outcome, Reconciler, Service};
 use net_redex::LedLog;
 use serde::{Deserialize, Serialize};
 
 use self::gather::Gather;
-use self::limits::{MAX_SHOWN_FAULTS, MAX_SHOWN_INPUTS, MAX_TEXT_BYTES, OVERVIEW_TIME};
+use self::limits::{MAX_SHOWN_INPUTS, MAX_TEXT_BYTES, OVERVIEW_TIME};
+use crate::health::{HEALTH, Monitor, REPORT, VERDICT};
 
 /// The service that nodes ask each other by.
 const ACTIVITY: &str = "net.activity";
 /// Its method, by which nodes find each other.
 const OWN: &str = "own";
 /// The service that answers about the whole mesh. Only those ask it that know the node.
-const OVERVIEW: &str = "net.overview";
+pub(crate) const OVERVIEW: &str = "net.overview";
 const MESH: &str = "mesh";
 
 /// A daemon.
@@ -126,13 +128,11 @@ pub struct Activity {
     pub more_logs: u64,
     /// Its last actions, the newest first.
     pub actions: Vec<ActionRow>,
-    /// What is wrong with its logs and its disk.
-    pub faults: Vec<String>,
     /// The size of its disk.
     pub disk_bytes: u64,
     /// Free space on its disk.
     pub free_bytes: u64,
-    /// `cordoned` or `maintenance`, if an operator wants that.
+    /// `cordoned`, `maintenance` or `leaving`, if an operator wants that.
     pub service: Option<String>,
     /// When maintenance ends, Unix milliseconds.
     pub service_until_ms: Option<u64>,
@@ -170,6 +170,8 @@ pub struct Overview {
     pub nodes: Vec<NodeRow>,
     /// Further such nodes.
     pub more_nodes: u64,
+    /// What is wrong.
+    pub verdict: Verdict,
 }
 
 /// Asks a node about the whole mesh.
@@ -185,7 +187,6 @@ pub async fn of_node(mesh: &MeshNode, node: NodeId) -> Result<Activity, net_node
 /// The parts of a node that are looked at. They may stop before this is dropped.
 pub(crate) struct Parts {
     pub(crate) led: Box<dyn Fn() -> Vec<LedLog> + Send + Sync>,
-    pub(crate) faults: Box<dyn Fn() -> Vec<String> + Send + Sync>,
     pub(crate) daemons: Arc<Mutex<Weak<DaemonHost>>>,
     pub(crate) reconciler: Reconciler,
     pub(crate) folder: PathBuf,
@@ -194,9 +195,9 @@ pub(crate) struct Parts {
 /// Answers until the handles are dropped.
 pub(crate) fn serve(
     mesh: &MeshNode,
-    parts: Parts,
+    (parts, monitor): (Parts, &Monitor),
     may_watch: impl Fn(NodeId) -> bool + Send + Sync + 'static,
-) -> Result<[Served; 2], ServeError> {
+) -> Result<[Served; 3], ServeError> {
     let (gather, may_watch) = (Arc::new(Gather::new(mesh, parts)), Arc::new(may_watch));
     let check = move |caller: NodeId| match may_watch(caller) {
         true => Ok(()),
@@ -213,14 +214,33 @@ pub(crate) fn serve(
             asked.own().await.ok_or_else(|| RpcFailure::internal("the node is too busy to tell"))
         }
     });
-    let all = mesh.service(OVERVIEW).unary(MESH, move |context: CallContext, (): ()| {
-        let (gather, checked) = (gather.clone(), check(context.peer));
+    let (asked, may_ask) = (monitor.clone(), check.clone());
+    let health = mesh.service(HEALTH).unary(REPORT, move |context: CallContext, (): ()| {
+        let (asked, checked) = (asked.clone(), may_ask(context.peer));
         async move {
             checked?;
-            Ok(gather.overview().await)
+            asked.report().await.ok_or_else(|| RpcFailure::internal("the node is stopping"))
         }
     });
-    Ok([own.start()?, all.unlisted().start()?])
+    let (asked, may_ask) = (monitor.clone(), check.clone());
+    let all = mesh.service(OVERVIEW).unary(MESH, move |context: CallContext, (): ()| {
+        let (gather, asked, checked) = (gather.clone(), asked.clone(), may_ask(context.peer));
+        async move {
+            checked?;
+            let question = Question::default();
+            let (overview, verdict) = tokio::join!(gather.overview(), asked.verdict(&question));
+            Ok(Overview { verdict, ..overview })
+        }
+    });
+    let asked = monitor.clone();
+    let all = all.unary(VERDICT, move |context: CallContext, question: Question| {
+        let (asked, checked) = (asked.clone(), check(context.peer));
+        async move {
+            checked?;
+            Ok(asked.verdict(&question).await)
+        }
+    });
+    Ok([own.start()?, health.start()?, all.unlisted().start()?])
 }
 
 fn short(text: &str) -> String {
@@ -315,6 +335,7 @@ impl Activity {
     fn note(&mut self, own: NodeId, conditions: &Conditions) {
         (self.service, self.service_until_ms) = match conditions.nodes.get(&own) {
             None => (None, None),
+            Some(Service::Leaving) => (Some("leaving".to_owned()), None),
             Some(Service::Cordoned) => (Some("cordoned".to_owned()), None),
             Some(Service::Maintenance { until }) => (Some("maintenance".to_owned()), Some(until.0)),
         };
@@ -331,12 +352,11 @@ impl Parts {
     fn inspect(&self, own: NodeId) -> Activity {
         let mut logs: Vec<LogRow> = (self.led)().iter().map(LogRow::from).collect();
         logs.sort_by(|a, b| (a.is_healthy(), &a.name).cmp(&(b.is_healthy(), &b.name)));
-        let (actions, faults) = (self.reconciler.actions(), (self.faults)());
+        let actions = self.reconciler.actions();
         let disk = FsDisk::existing(&self.folder).and_then(|disk| disk.usage()).ok();
         let mut activity = Activity {
             logs,
             actions: actions.iter().rev().map(ActionRow::from).collect(),
-            faults: faults.iter().take(MAX_SHOWN_FAULTS).map(|fault| short(fault)).collect(),
             disk_bytes: disk.map_or(0, |disk| disk.total_bytes),
             free_bytes: disk.map_or(0, |disk| disk.available_bytes),
             ..Activity::default()
@@ -356,12 +376,9 @@ mod tests {
 
     #[test]
     fn nodes_of_other_versions_understand_each_other() {
-        let older = json!({ "daemons": [{ "name": "resize" }], "faults": ["disk full"] });
+        let older = json!({ "daemons": [{ "name": "resize" }] });
         let read: Activity = serde_json::from_value(older).unwrap();
-        assert_eq!(
-            (&*read.daemons[0].name, &*read.faults[0], read.logs),
-            ("resize", "disk full", vec![])
-        );
+        assert_eq!((&*read.daemons[0].name, read.logs), ("resize", vec![]));
         let newer = json!({ "heat": 7, "logs": [{ "name": "clicks", "colour": "red" }] });
         let read: Activity = serde_json::from_value(newer).unwrap();
         assert_eq!(read.logs[0].name, "clicks");

@@ -13,6 +13,7 @@
 
 pub mod activity;
 mod failure;
+pub mod health;
 pub mod machine;
 pub mod questions;
 mod remains;
@@ -31,6 +32,8 @@ use net_reconcile::Reconciler;
 use net_redex::{Audit, LogsError, Storage, claim_new_mesh, mark_new_mesh};
 use net_types::lock;
 use thiserror::Error;
+
+use crate::health::{HealthOptions, Monitor};
 
 /// How a node stores logs and blobs, and runs daemons.
 #[derive(Clone, Default)]
@@ -80,7 +83,9 @@ pub struct Host {
     /// The same, or what [`Host::run_daemons`] gave to somebody else.
     supervisor: Arc<Mutex<Weak<DaemonHost>>>,
     questions: Option<ServeHandle>,
-    shown: Option<[Served; 2]>,
+    shown: Option<[Served; 3]>,
+    /// Present once the node shows the mesh.
+    monitor: Arc<OnceLock<Monitor>>,
     folder: PathBuf,
 }
 
@@ -140,6 +145,7 @@ impl Host {
             supervisor: Arc::default(),
             questions: None,
             shown: None,
+            monitor: Arc::default(),
             folder: folder.to_owned(),
         })
     }
@@ -154,7 +160,8 @@ impl Host {
         let mut host = Self::open(mesh, folder, options).await?;
         let daemons = host.run_daemons(mesh, BTreeMap::new())?;
         if let Some(operators) = &mut *lock(&host.operators) {
-            operators.report(remains::of(&host.logs, &daemons, others));
+            let monitor = (mesh.node_id(), host.monitor.clone());
+            operators.report(remains::of(&host.logs, &daemons, others, monitor));
         }
         host.running = Some(daemons);
         Ok(host)
@@ -170,21 +177,30 @@ impl Host {
         Ok(())
     }
 
-    /// Shows [`activity`] of the mesh to nodes that `may_watch`.
+    /// Shows [`activity`] and [`health`] of the mesh to nodes that `may_watch`.
     pub fn show(
         &mut self,
         mesh: &MeshNode,
         may_watch: impl Fn(NodeId) -> bool + Send + Sync + 'static,
-    ) -> Result<(), HostError> {
+        options: HealthOptions,
+    ) -> Result<Monitor, HostError> {
+        let parts = health::Parts {
+            logs: self.logs.logs().clone(),
+            blobs: self.blobs.inventory().clone(),
+            log_faults: Box::new(self.logs.health()),
+            blob_faults: Box::new(self.blobs.health()),
+            daemons: self.supervisor.clone(),
+        };
+        let new = || Monitor::new(mesh, &self.reconciler, parts, options);
+        let monitor = self.monitor.get_or_init(new).clone();
         let parts = activity::Parts {
             led: Box::new(self.logs.led()),
-            faults: Box::new(self.logs.health()),
             daemons: self.supervisor.clone(),
             reconciler: self.reconciler.clone(),
             folder: self.folder.clone(),
         };
-        self.shown = Some(activity::serve(mesh, parts, may_watch)?);
-        Ok(())
+        self.shown = Some(activity::serve(mesh, (parts, &monitor), may_watch)?);
+        Ok(monitor)
     }
 
     /// Runs daemons beside those of [`Self::start`]: `natives` are types of this program, by their kinds.

@@ -79,7 +79,8 @@ impl ActiveCommands {
             until: UnixMillis(until_ms),
         });
         let cordons = self.cordons.iter().map(|node| (*node, Service::Cordoned));
-        let mut conditions = Conditions { freeze, nodes: cordons.collect(), warnings: Vec::new() };
+        let mut conditions =
+            Conditions { freeze, nodes: cordons.collect(), ..Conditions::default() };
         // A maintenance includes a cordon.
         for it in self.maintenances.iter().filter(|it| lasts(it.until_ms)) {
             conditions

@@ -22,6 +22,6 @@ mod verdict;
 
 pub use client::{AdminLog, Notes};
 pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
-pub use shared::{Operators, RemainingWork};
+pub use shared::{Operators, RemainingWork, STOPPING};
 pub use state::{Admin, Maintenance, Waiting};
 pub use verdict::{Applied, Author, Refusal, Verdict};

@@ -36,6 +36,10 @@ const READ_TIME: Duration = Duration::from_secs(30);
 /// Time for each answer while a merge waits for the admin log. The merge's own calls end after five seconds.
 const AUTHORITY_TIME: Duration = Duration::from_secs(3);
 
+/// Stands for the thing in a report whose reason tells what would go wrong if the node stopped. Waiting does not
+/// end that.
+pub const STOPPING: &str = "without the node";
+
 /// Names what a node has not given away yet, such as `daemon resize`, each with the reason.
 pub type RemainingWork =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<(String, String)>> + Send>> + Send + Sync>;
@@ -189,7 +193,7 @@ impl SharedState {
             let conditions = self.reconciler.current_conditions().await;
             let Some(until) = *due.borrow() else { continue };
             let remaining = remains().await;
-            if !remaining.is_empty() && wall_clock() < until {
+            if remaining.iter().any(|(what, _)| what != STOPPING) && wall_clock() < until {
                 tokio::time::sleep(LOOK).await;
                 continue;
             }

@@ -384,7 +384,7 @@ Examples:
   net-mesh --node ID@HOST:4646 node status   a node on another machine
   net-mesh --node second node status         another node on this machine")]
     Status,
-    /// Check the node's health; exits with 1 if something is wrong
+    /// Check the health of all nodes and their data; exits with 1 if something is wrong
     #[command(after_help = "\
 Examples:
   net-mesh node health

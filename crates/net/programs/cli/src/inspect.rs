@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use net_commands::health::{to_json, to_text};
+use net_commands::{Failure, Mesh, Printer, write_text};
 use net_detect::Watch;
-use net_host::Host;
+use net_health::{Fault, Question, Status};
 use net_host::questions::Query;
 use net_node::{MeshNode, NodeId, PeerStatus};
 use net_types::limits::MAX_CLOCK_SKEW;
@@ -26,12 +28,41 @@ const MAX_NAMED: usize = 8;
 pub(crate) struct Subject {
     pub(crate) node: MeshNode,
     pub(crate) started: Instant,
-    /// The nodes that it was told to join.
-    pub(crate) joins: Vec<String>,
+    pub(crate) links: Links,
     /// What looks at the machine and at the operator's tags.
     pub(crate) machine: Arc<Watch>,
-    /// What it stores and runs.
-    pub(crate) host: Arc<Host>,
+}
+
+/// A node's connections to the others.
+#[derive(Clone)]
+pub(crate) struct Links {
+    pub(crate) node: MeshNode,
+    /// The nodes that it was told to join.
+    pub(crate) joins: Vec<String>,
+}
+
+/// `node health`: the verdict, and how the node that is asked reaches the others.
+pub(crate) async fn health(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
+    let verdict = mesh.verdict(&Question::default(), printer).await?;
+    let mut all = mesh.ask(Query::Health).await?;
+    if printer.is_json() {
+        let shown = to_json(&verdict).as_object().cloned().unwrap_or_default();
+        all.as_object_mut().into_iter().for_each(|all| all.extend(shown.clone()));
+    } else {
+        write_text(&format!("{}\n\n", to_text(&verdict)))?;
+    }
+    printer.record(&all)?;
+    match verdict.status {
+        Status::Healthy => Ok(()),
+        _ => Err(Failure::other("the mesh is not healthy; see the faults above")),
+    }
+}
+
+/// Of several clocks, this node's is the wrong one if most others agree on another time.
+fn behind_us(peers: &[(NodeId, PeerStatus)]) -> i64 {
+    let mut ahead: Vec<i64> = peers.iter().map(|(_, peer)| peer.clock_ahead_us).collect();
+    ahead.sort_unstable();
+    ahead.get(ahead.len() / 2).copied().unwrap_or_default()
 }
 
 /// What is wrong with a clock that is so far behind those of the peers, or ahead of them if that is negative.
@@ -45,6 +76,68 @@ fn clock_fault(behind_us: i64) -> Option<String> {
             MAX_CLOCK_SKEW.as_secs()
         )
     })
+}
+
+impl Links {
+    /// Whether each of the other nodes can be reached.
+    fn others(&self) -> impl Iterator<Item = bool> {
+        let others = self.node.members().into_iter().filter(|(_, member)| member.hops > 0);
+        others.map(|(_, member)| !member.next_hops.is_empty())
+    }
+
+    pub(crate) fn faults(&self) -> Vec<Fault> {
+        // Commands offer nothing, and leave with their answers. A node with a wrong clock hears no offers.
+        let offering: BTreeSet<NodeId> = self.node.offers().into_iter().map(|(id, _)| id).collect();
+        let mut peers = self.node.peers();
+        peers.retain(|(id, peer)| {
+            offering.contains(id) || clock_fault(peer.clock_ahead_us).is_some()
+        });
+        let mut faults = Vec::new();
+        // Nodes and clients that have left are known for a while; without them a node is well.
+        if peers.iter().all(|(_, peer)| peer.is_silent)
+            || !self.others().any(|is_reached| is_reached)
+        {
+            faults.extend(self.alone());
+        }
+        faults.extend(clock_fault(behind_us(&peers)));
+        let double = "another node uses the same key; start it with another --identity";
+        faults.extend(self.node.has_double().then(|| double.to_owned()));
+        faults.extend(self.older());
+        let parted = self.node.partition().borrow().clone();
+        faults.extend(parted.first().map(|first| {
+            format!(
+                "{} nodes became unreachable at the same time, such as {first}. Check the network between them and this \
+                 node. It reconnects automatically",
+                parted.len()
+            )
+        }));
+        faults.into_iter().map(|text| Fault::new(Status::Degraded, "network", text)).collect()
+    }
+
+    /// The fault of a node that has no peers although it was told to join some.
+    pub(crate) fn alone(&self) -> Option<String> {
+        let joins = self.joins.join(" or ");
+        (!joins.is_empty()).then(|| {
+            format!(
+                "the node has no peers. Check that {joins} is running, that it has the same secret, and that no other \
+                 node uses the key of this one"
+            )
+        })
+    }
+
+    /// The fault of having nodes in the mesh that cannot share logs, files and daemons with this one.
+    fn older(&self) -> Option<String> {
+        let older = OLDER_SERVICES.iter().flat_map(|name| self.node.providers(name).to_vec());
+        let older: BTreeSet<String> = older.map(|id| id.to_string()).collect();
+        let names = older.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+        (!older.is_empty()).then(|| {
+            format!(
+                "{} nodes have an older version, which cannot share logs, files and daemons with this node: {names}. \
+                 Upgrade them",
+                older.len()
+            )
+        })
+    }
 }
 
 impl Subject {
@@ -79,78 +172,22 @@ impl Subject {
         })
     }
 
+    /// The numbers behind the faults of the node's links.
     fn health(&self, peers: &[(NodeId, PeerStatus)]) -> Value {
-        let silent = peers.iter().filter(|(_, peer)| peer.is_silent).count();
-        let mut others = self.node.members();
-        others.retain(|(_, member)| member.hops > 0);
-        let unreachable = others.iter().filter(|(_, m)| m.next_hops.is_empty()).count();
-        let mut ahead: Vec<i64> = peers.iter().map(|(_, peer)| peer.clock_ahead_us).collect();
-        ahead.sort_unstable();
-        // Of several clocks, this node's is the wrong one if most others agree on another time.
-        let behind_us = ahead.get(ahead.len() / 2).copied().unwrap_or_default();
-        let has_double = self.node.has_double();
-        let mut faults = Vec::new();
-        // Nodes and clients that have left are known for a while; without them a node is well.
-        if silent == peers.len() || unreachable == others.len() {
-            faults.extend(self.alone());
-        }
         let has_session = |join: &&String| {
             peers.iter().any(|(_, peer)| join.starts_with(&peer.entity.to_string()))
         };
-        let missing: Vec<&String> = self.joins.iter().filter(|join| !has_session(join)).collect();
-        faults.extend(clock_fault(behind_us));
-        if has_double {
-            faults.push(
-                "another node uses the same key; start it with another --identity".to_owned(),
-            );
-        }
-        faults.extend(self.host.logs().faults());
+        let missing: Vec<&String> = self.links.joins.iter().filter(|it| !has_session(it)).collect();
         let local = self.node.local_calls();
-        faults.extend(self.older());
-        let parted = self.node.partition().borrow().clone();
-        if let Some(first) = parted.first() {
-            faults.push(format!(
-                "{} nodes became unreachable at the same time, such as {first}. Check the network between them and this \
-                 node. It reconnects automatically",
-                parted.len()
-            ));
-        }
         json!({
-            "ok": faults.is_empty(),
-            "faults": faults,
             "peers": peers.len(),
             "not_joined": missing,
-            "silent_peers": silent,
-            "unreachable_nodes": unreachable,
-            "partitioned_nodes": parted.len(),
-            "clock_behind_ms": behind_us / 1_000,
+            "silent_peers": peers.iter().filter(|(_, peer)| peer.is_silent).count(),
+            "unreachable_nodes": self.links.others().filter(|is_reached| !is_reached).count(),
+            "partitioned_nodes": self.node.partition().borrow().len(),
+            "clock_behind_ms": behind_us(peers) / 1_000,
             "local_networks": local.as_ref().map(|calls| &calls.addrs),
             "local_silence_ms": local.and_then(|calls| calls.silence).map(|t| t.as_millis() as u64),
-        })
-    }
-
-    /// The fault of a node that has no peers although it was told to join some.
-    pub(crate) fn alone(&self) -> Option<String> {
-        let joins = self.joins.join(" or ");
-        (!joins.is_empty()).then(|| {
-            format!(
-                "the node has no peers. Check that {joins} is running, that it has the same secret, and that no other \
-                 node uses the key of this one"
-            )
-        })
-    }
-
-    /// The fault of having nodes in the mesh that cannot share logs, files and daemons with this one.
-    fn older(&self) -> Option<String> {
-        let older = OLDER_SERVICES.iter().flat_map(|name| self.node.providers(name).to_vec());
-        let older: BTreeSet<String> = older.map(|id| id.to_string()).collect();
-        let names = older.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
-        (!older.is_empty()).then(|| {
-            format!(
-                "{} nodes have an older version, which cannot share logs, files and daemons with this node: {names}. \
-                 Upgrade them",
-                older.len()
-            )
         })
     }
 

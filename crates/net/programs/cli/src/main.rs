@@ -28,7 +28,6 @@ mod secret;
 mod serve;
 mod tools;
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
@@ -36,6 +35,7 @@ use net_commands::blobs::transfer;
 use net_commands::rpc::RpcCommand;
 use net_commands::{admin, audit, daemons, deck, ice, operators, rpc};
 use net_console::{Shell, completions, write_man_pages};
+use net_health::Names;
 use net_host::questions::Query;
 use serde_json::json;
 
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
-    let printer = Printer::new(cli.json);
+    let printer = Printer::new(cli.json).verbose(cli.verbose > 0);
     start_logs(cli.verbose);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = match runtime {
@@ -174,20 +174,14 @@ async fn ask(
             | Command::Ice { .. }
             | Command::Audit(_)
     );
-    let machines = if has_nodes { mesh.machines().await } else { BTreeMap::new() };
-    let printer = &printer.clone().machines(machines);
-    match command {
+    let names =
+        if has_nodes { Names::of_machines(&mesh.machines().await) } else { Names::default() };
+    let printer = &printer.clone().names(names);
+    let done = match command {
         Command::Node { command: NodeCommand::Status } => {
             printer.record(&mesh.ask(Query::Status).await?)
         }
-        Command::Node { command: NodeCommand::Health } => {
-            let health = mesh.ask(Query::Health).await?;
-            printer.record(&health)?;
-            match health["ok"].as_bool() {
-                Some(true) => Ok(()),
-                _ => Err(Failure::other("the node is unhealthy; see the faults above")),
-            }
-        }
+        Command::Node { command: NodeCommand::Health } => inspect::health(mesh, printer).await,
         Command::Peer { command: PeerCommand::Ls { why } } => {
             printer.table(&mesh.ask(Query::Peers).await?, print::peer_columns(*why))
         }
@@ -219,7 +213,9 @@ async fn ask(
         Command::Operator { command } => {
             operators::run(mesh, &paths.signer()?, command, printer).await
         }
-        Command::Audit(options) => audit::run(mesh, options, printer).await,
+        Command::Audit(options) => {
+            audit::run(mesh, options, async || Ok(Vec::new()), printer).await
+        }
         Command::Transfer { command } => transfer(mesh, command, printer).await,
         Command::Db { command } => db::run(mesh, command, printer).await,
         Command::Log { command } => logs::run(mesh, command, printer).await,
@@ -233,7 +229,8 @@ async fn ask(
         | Command::Completions { .. }
         | Command::ManPages { .. }
         | Command::Node { command: NodeCommand::Start(_) } => Ok(()),
-    }
+    };
+    done.map_err(|failure| printer.explain(failure))
 }
 
 fn start_logs(verbose: u8) {

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use net_door::{DoorConfig, DoorLimits, Doors, Hosts, MetricsDoor};
 use net_host::Host;
+use net_host::health::Monitor;
 use net_node::MeshNode;
 use net_portmap::PortMap;
 use prometheus::Registry;
@@ -18,7 +19,7 @@ use crate::limits::METRICS_IDLE_TIMEOUT;
 pub(crate) async fn serve(
     place: &str,
     node: &MeshNode,
-    host: &Host,
+    (host, monitor): (&Host, &Monitor),
     ports: Option<&PortMap>,
 ) -> Result<(String, Doors), Failure> {
     let fail = |why: String| Failure::other(format!("cannot serve metrics at {place}: {why}"));
@@ -31,6 +32,7 @@ pub(crate) async fn serve(
         Some(node.collector()),
         Some(host.logs().collector()),
         Some(host.blobs().collector()),
+        Some(monitor.collector()),
         ports.map(PortMap::collector),
     ];
     for collector in parts.into_iter().flatten() {

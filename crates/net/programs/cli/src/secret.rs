@@ -40,13 +40,9 @@ async fn without_new(paths: &Paths, cli: &Cli) -> Vec<String> {
         tokio::time::sleep(INTERVAL).await;
         left = lacking(&attached).await;
     }
-    let machines = attached.mesh.machines().await;
+    let names = net_health::Names::of_machines(&attached.mesh.machines().await);
     attached.leave().await;
-    let named = |node: String| match machines.get(&node) {
-        Some(machine) => format!("{node} ({machine})"),
-        None => node,
-    };
-    left.into_iter().map(named).collect()
+    left.iter().map(|node| names.apply(node)).collect()
 }
 
 pub(crate) async fn run(

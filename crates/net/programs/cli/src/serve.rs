@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use net_blobs::BlobKey;
 use net_commands::stop_signals;
 use net_detect::LocationNames;
+use net_host::health::{Faults, HealthOptions};
 use net_host::questions::{self, Query};
 use net_host::{Host, HostOptions};
 use net_node::{BindError, EntityId, MeshConfig, MeshNode, RelayPolicy};
@@ -18,7 +19,7 @@ use serde_json::json;
 
 use crate::args::Start;
 use crate::failure::{Exit, Failure};
-use crate::inspect::Subject;
+use crate::inspect::{Links, Subject};
 use crate::machine::Machine;
 use crate::metrics;
 use crate::paths::{Paths, read_lines, write_lines};
@@ -48,10 +49,13 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
     let key = options.blob_key_file.as_deref().map(|file| blob_key(file, &folder)).transpose()?;
     let mut host = Host::start(&node, &folder, stored(paths, options, key)).await?;
-    host.show(&node, |_| true)?;
-    let host = Arc::new(host);
+    let links = Links { node: node.clone(), joins: options.join.clone() };
+    let asked = links.clone();
+    let faults: Faults = Arc::new(move || asked.faults());
+    let health = HealthOptions { faults: vec![faults], ..HealthOptions::default() };
+    let monitor = host.show(&node, |_| true, health)?;
     let metrics = match &options.metrics {
-        Some(place) => Some(metrics::serve(place, &node, &host, ports.as_ref()).await?),
+        Some(place) => Some(metrics::serve(place, &node, (&host, &monitor), ports.as_ref()).await?),
         None => None,
     };
     for (entity, place) in joined {
@@ -62,8 +66,7 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     }
     dial_former(paths, &node, &options.join)?;
     let machine = Arc::new(machine.watch(&node)?);
-    let (started, joins) = (Instant::now(), options.join.clone());
-    let subject = Subject { node: node.clone(), started, joins, machine, host: host.clone() };
+    let subject = Subject { node: node.clone(), started: Instant::now(), links, machine };
     let asked = subject.clone();
     let own = move |question: &Query, asker| asked.answer(question, asker);
     // All nodes that have the secret of the mesh may ask.
@@ -154,7 +157,7 @@ async fn tend(paths: &Paths, subject: &Subject, printer: &Printer) {
         let members = subject.node.members();
         let mut peers = subject.node.peers();
         if look == 1 && peers.is_empty() {
-            subject.alone().iter().for_each(|text| printer.note(text));
+            subject.links.alone().iter().for_each(|text| printer.note(text));
         }
         peers
             .retain(|(id, peer)| !peer.is_routed && members.iter().any(|(member, _)| member == id));

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use net_daemons::DaemonsError;
+use net_health::Question;
 use net_node::NodeId;
 use net_operators::limits::MAX_MAINTENANCE;
-use net_operators::{Admin, Command, Remaining};
+use net_operators::{Admin, Command, Remaining, STOPPING};
 use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
@@ -56,7 +57,8 @@ Examples:
   net-mesh admin enter-maintenance --node db-2 --for 8h
 
 Returns once you can stop the node. Other nodes replace its replicas after the time of --for, not
-before, so that a repair copies no data. Fails if something stays on the node, and says what and why.")]
+before, so that a repair copies no data. Fails if something stays on the node, or would stop without it,
+and says what and why.")]
     EnterMaintenance(MaintenanceOptions),
     /// End a maintenance. A cordon of the node stays
     #[command(after_help = "\
@@ -87,6 +89,9 @@ pub struct MaintenanceOptions {
     /// Time for daemons and leadership to move
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "5m")]
     pub drain_for: Duration,
+    /// Continue although something would stop or be at risk without the node. Lists that first
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// A duration above zero, and up to a limit.
@@ -159,6 +164,29 @@ fn check_freeze(session: &AdminSession<'_>, then: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Denied, message))
 }
 
+/// Refuses at once what the node would object to after its moves.
+async fn check_stop(
+    mesh: &Mesh,
+    node: NodeId,
+    is_forced: bool,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let question = Question { without: vec![node.0], is_for_good: false };
+    let verdict = mesh.verdict(&question, printer).await?;
+    let text = format!("without {}:{}", printer.title(node), crate::health::listed(&verdict));
+    match (verdict.faults.is_empty(), is_forced) {
+        (true, _) => {}
+        (false, true) => printer.warn(&text),
+        (false, false) => {
+            return Err(Failure::other(format!(
+                "nothing was changed, because {text}\nWait until the other nodes are back, in service and \
+                 have caught up, or add --force"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// How a node takes part, in a word.
 fn state_of(admin: &Admin, node: NodeId) -> &'static str {
     match (admin.maintenances().contains_key(&node), admin.cordons().contains(&node)) {
@@ -221,6 +249,7 @@ async fn administer(
             let is_there = reach(mesh, id, name).await.is_ok();
             if is_there {
                 check_freeze(session, "Nothing was changed")?;
+                check_stop(mesh, id, options.force, printer).await?;
             }
             session.command(enter, printer).await?;
             if is_there {
@@ -270,12 +299,13 @@ async fn empty(
 ) -> Result<(), Failure> {
     let (begun, mut said) = (Instant::now(), String::new());
     loop {
-        if let Some(remaining) = remaining(session, node)? {
+        if let Some(mut remaining) = remaining(session, node)? {
+            remaining.retain(|left| !options.force || left.what != STOPPING);
             if remaining.is_empty() {
                 return Ok(());
             }
             let message = format!(
-                "these could not leave the node: {}. The node stays in maintenance. End that with: net-mesh admin \
+                "do not stop the node yet: {}. The node stays in maintenance. End that with: net-mesh admin \
                  exit-maintenance",
                 listed(&remaining)
             );

@@ -1,17 +1,21 @@
 //! `audit`: who did what.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
 use net_operators::{AdminLog, Applied, Author, Command, Notes, Verdict};
 use net_redex::{ADMIN_LOG, NOTES_LOG};
-use net_types::visible;
+use net_types::{UnixMillis, visible};
 use serde_json::{Value, json};
 
 use crate::admin::clock;
 use crate::operators::unavailable;
 use crate::{Failure, Mesh, Printer, until_stopped};
+
+/// Time between two looks for new deeds.
+const DEEDS_LOOK: Duration = Duration::from_secs(2);
 
 /// What `audit` takes.
 #[derive(Debug, Args)]
@@ -39,7 +43,7 @@ pub(crate) fn words(command: &Command, printer: &Printer) -> String {
 }
 
 fn unescaped_words(command: &Command, printer: &Printer) -> String {
-    let node = |id: &u64| format!("node {}", printer.name_of(NodeId(*id)));
+    let node = |id: &u64| printer.title(NodeId(*id));
     match command {
         Command::AddOperator { name, key } => {
             format!("add the operator {name:?} with the key {key}")
@@ -71,7 +75,11 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
             let id = NodeId(*by);
             let by = printer.name_of(id);
             // Most commands are nodes for a moment, and have no name.
-            if by == id.to_string() { text.clone() } else { format!("{text}, for node {by}") }
+            if by == id.to_string() {
+                printer.renamed(text)
+            } else {
+                format!("{}, for {by}", printer.renamed(text))
+            }
         }
     }
 }
@@ -80,7 +88,7 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
 fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     let by = match &entry.by {
         Author::Operator(name) => name.clone(),
-        Author::Node(node) => format!("node {}", printer.name_of(*node)),
+        Author::Node(node) => printer.title(*node),
         Author::Unknown => "(unknown)".to_owned(),
     };
     let what = match &entry.completes {
@@ -114,48 +122,100 @@ fn is_by(entry: &Applied, name: &str, printer: &Printer) -> bool {
         Author::Unknown => false,
         Author::Node(node) => {
             node.to_string().starts_with(&name.to_lowercase())
-                || printer.name_of(*node).contains(&format!("({name})"))
+                || printer.name_of(*node).split(['/', ' ']).next() == name.split('/').next()
+                    && printer.name_of(*node).starts_with(name)
         }
     }
 }
 
-/// Prints what operators commanded and nodes did.
-pub async fn run(mesh: &Mesh, options: &AuditOptions, printer: &Printer) -> Result<(), Failure> {
-    let is_meant =
-        |entry: &Applied| options.by.as_ref().is_none_or(|name| is_by(entry, name, printer));
-    let print = |entry: &Applied| {
-        let (text, value) = line(entry, printer);
-        printer.event(text.as_bytes(), &value)
-    };
+/// Something that the program knows of beside the logs, such as a change of a cluster's members.
+pub struct Deed {
+    /// When, Unix milliseconds.
+    pub at_ms: u64,
+    /// Who; empty if that is not known.
+    pub by: String,
+    /// What.
+    pub what: String,
+}
+
+impl Deed {
+    fn line(&self) -> (String, Value) {
+        let Self { at_ms, by, what } = self;
+        let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
+        let value = json!({
+            "at_ms": at_ms, "operator": Some(by).filter(|by| !by.is_empty()), "node": null, "what": what,
+            "effect": "done", "reason": null, "id": null,
+        });
+        (one_line(&format!("{at}  {name}  {what}  [done]")), value)
+    }
+}
+
+/// Prints lines until the reader has seen enough.
+struct Output<'o> {
+    options: &'o AuditOptions,
+    printer: &'o Printer,
+    deeds: VecDeque<Deed>,
+    is_empty: bool,
+    is_read: Result<bool, Failure>,
+}
+
+impl Output<'_> {
+    fn print(&mut self, (text, value): (String, Value)) {
+        if matches!(self.is_read, Ok(true)) {
+            (self.is_empty, self.is_read) = (false, self.printer.event(text.as_bytes(), &value));
+        }
+    }
+
+    fn deeds_until(&mut self, at_ms: u64) {
+        while let Some(deed) = self.deeds.pop_front_if(|deed| deed.at_ms <= at_ms) {
+            if self.options.by.as_ref().is_none_or(|name| *name == deed.by) {
+                self.print(deed.line());
+            }
+        }
+    }
+
+    fn entry(&mut self, entry: &Applied) {
+        self.deeds_until(entry.at.0);
+        if self.options.by.as_ref().is_none_or(|name| is_by(entry, name, self.printer)) {
+            self.print(line(entry, self.printer));
+        }
+    }
+}
+
+/// Prints what operators commanded and nodes did. Each call of `deeds` returns those that are new.
+pub async fn run(
+    mesh: &Mesh,
+    options: &AuditOptions,
+    deeds: impl AsyncFn() -> Result<Vec<Deed>, Failure>,
+    printer: &Printer,
+) -> Result<(), Failure> {
     let work = async {
         let logs = mesh.logs();
-        let (log, notes) = tokio::join!(
+        let (log, notes, first) = tokio::join!(
             AdminLog::open(&mesh.node, &logs, mesh.timeout),
-            Notes::open(&logs, mesh.timeout)
+            Notes::open(&logs, mesh.timeout),
+            deeds()
         );
         let mut log = log.map_err(|error| unavailable(ADMIN_LOG, error))?;
         // The commands are shown even if the notes cannot be read.
         let mut notes = notes.map_err(|error| unavailable(NOTES_LOG, error));
-        let (mut is_empty, mut is_read) = (true, Ok(true));
-        log.audit(notes.as_mut().ok(), |entry| {
-            if is_meant(&entry) && matches!(is_read, Ok(true)) {
-                (is_empty, is_read) = (false, print(&entry));
-            }
-        })
-        .await?;
+        let mut out =
+            Output { options, printer, deeds: first?.into(), is_empty: true, is_read: Ok(true) };
+        log.audit(notes.as_mut().ok(), |entry| out.entry(&entry)).await?;
+        out.deeds_until(u64::MAX);
         let mut notes = notes?;
-        if is_empty {
+        if out.is_empty {
             printer.note("no entries yet");
         }
-        if !is_read? || !options.follow {
-            return Ok(());
-        }
-        loop {
-            let entry = log.next(Some(&mut notes)).await?;
-            if is_meant(&entry) && !print(&entry)? {
-                return Ok(());
+        while options.follow && matches!(out.is_read, Ok(true)) {
+            match tokio::time::timeout(DEEDS_LOOK, log.next(Some(&mut notes))).await {
+                Ok(entry) => out.entry(&entry?),
+                // A later look finds them if this one fails.
+                Err(_) => out.deeds.extend(deeds().await.unwrap_or_default()),
             }
+            out.deeds_until(u64::MAX);
         }
+        out.is_read.map(drop)
     };
     tokio::select! {
         done = work => done,

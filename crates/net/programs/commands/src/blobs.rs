@@ -220,7 +220,7 @@ fn row(blob: &BlobInfo) -> Value {
             blob.shards.iter().map(|(node, it)| format!("{}:{}", it.index, NodeId(*node)));
         row["shards"] = json!(numbered.collect::<BTreeSet<_>>());
     }
-    if !blob.is_readable_from(|_| true) {
+    if !blob.is_readable() {
         row["fault"] = json!("the nodes that answer have too little of it");
     }
     if let Some(team) = &blob.team {

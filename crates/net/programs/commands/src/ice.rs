@@ -157,7 +157,9 @@ async fn preview(mesh: &Mesh) -> Result<Value, Failure> {
     let moving = moving.map(|it| format!("daemon {} to {}", it.name, to(it.target)));
     let logs_moving = logs.iter().filter(|log| log.manifest.is_changing());
     let moving = moving.chain(logs_moving.map(|log| format!("log {}", log.manifest.name)));
-    let short = logs.iter().filter(|log| log.manifest.members.len() < log.manifest.wanted());
+    let short = logs.iter().filter(|log| {
+        log.manifest.members.len() < log.manifest.wanted.max(log.manifest.settings.replicas)
+    });
     Ok(json!({
         "nodes": overview.nodes.len() as u64 + overview.more_nodes,
         "silent_nodes": silent.len(),
@@ -197,7 +199,7 @@ fn told(seen: &Value) -> String {
 /// Who has frozen the mesh, with the name of the machine if it was a node.
 fn author(by: &str, printer: &Printer) -> String {
     let id = by.strip_prefix("node ").and_then(|id| u64::from_str_radix(id, 16).ok());
-    id.map_or_else(|| by.to_owned(), |id| format!("node {}", printer.name_of(NodeId(id))))
+    id.map_or_else(|| by.to_owned(), |id| printer.title(NodeId(id)))
 }
 
 fn frozen_row(reason: &str, by: &str, until: UnixMillis, printer: &Printer) -> Value {

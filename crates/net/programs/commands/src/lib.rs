@@ -9,6 +9,7 @@ pub mod audit;
 pub mod blobs;
 pub mod daemons;
 pub mod deck;
+pub mod health;
 pub mod ice;
 pub mod input;
 pub mod logs;

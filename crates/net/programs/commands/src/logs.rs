@@ -5,6 +5,7 @@
 mod args;
 mod nodes;
 mod recover;
+mod replicas;
 
 use std::io::{IsTerminal, stdin};
 use std::time::Duration;
@@ -65,6 +66,12 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
             LogCommand::Trim { log, before } => {
                 let first = logs.open(log).await?.trim(*before).await?;
                 printer.record(&json!({ "log": log, "first": first }))
+            }
+            LogCommand::Set { log, replicas } => {
+                replicas::set(&logs, log, (*replicas).into(), printer).await
+            }
+            LogCommand::Move { log, from, to } => {
+                replicas::move_one(mesh, log, [from, to], printer).await
             }
             LogCommand::Recover(options) => recover::run(mesh, options, printer).await,
             LogCommand::Rm { log, yes } => {

@@ -6,13 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_blobs::Blobs;
 use net_daemons::Daemons;
+use net_health::{Names, Question, Verdict};
 use net_node::{
     CallOptions, EntityId, MeshNode, NodeId, PeerAddr, RpcError, RpcReply, ServiceName, Status,
 };
 use net_redex::{Gate, Logs};
 use serde_json::Value;
 
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, Printer};
+use net_host::health::verdict;
 use net_host::questions::{QUESTIONS, Query};
 
 /// Time to wait for answers, unless --timeout says it.
@@ -81,10 +83,21 @@ impl Mesh {
     }
 
     /// The names of the machines, by the ids of their nodes. Nodes of older versions know none.
-    pub async fn machines(&self) -> BTreeMap<String, String> {
+    pub async fn machines(&self) -> BTreeMap<NodeId, String> {
         let machines = self.ask(Query::Machines).await.unwrap_or_default();
         let machines = machines.as_object().into_iter().flatten();
-        machines.filter_map(|(id, name)| Some((id.clone(), name.as_str()?.to_owned()))).collect()
+        let id = |id: &str| u64::from_str_radix(id, 16).ok().map(NodeId);
+        machines.filter_map(|(node, name)| Some((id(node)?, name.as_str()?.to_owned()))).collect()
+    }
+
+    /// The node's answer to a question about the health of the mesh, once it has counted all copies.
+    pub async fn verdict(
+        &self,
+        question: &Question,
+        printer: &Printer,
+    ) -> Result<Verdict, Failure> {
+        let ask = async || Ok(verdict(&self.node, self.gate.node(), question).await?);
+        crate::health::counted(ask, printer).await
     }
 
     /// What all nodes offer, or those that a predicate matches.
@@ -117,18 +130,22 @@ impl Mesh {
                 member[*key].as_str().is_some_and(|id| id.starts_with(&text.to_lowercase()))
             })
         };
-        let mut found: Vec<&Value> = members.iter().filter(begins).collect();
+        // A name such as "db" may also be the start of an id.
+        let machines = self.machines().await;
+        let named = Names::of_machines(&machines).find(text);
+        let meant = machines.iter().filter(|(id, name)| Some(**id) == named || *name == text);
+        let meant: Vec<Value> = meant.map(|(id, _)| id.to_string().into()).collect();
+        let mut found: Vec<&Value> =
+            members.iter().filter(|it| meant.contains(&it["node"])).collect();
         if found.is_empty() {
-            let machines = self.machines().await;
-            let is_on_it = |member: &&Value| {
-                member["node"].as_str().and_then(|id| machines.get(id)).is_some_and(|it| it == text)
-            };
-            found = members.iter().filter(is_on_it).collect();
+            found = members.iter().filter(begins).collect();
         }
         let [member] = found[..] else {
             let message = match found.len() {
                 0 => format!("no node {text:?} in the mesh. List the nodes with `net-mesh graph`"),
-                count => format!("{text:?} means {count} nodes. Use more digits of a node id"),
+                count => {
+                    format!("{text:?} means {count} nodes. Use a whole name of `net-mesh graph`")
+                }
             };
             return Err(Failure::new(Exit::NotFound, message));
         };

@@ -5,11 +5,11 @@
 //! another program.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 
 use indicatif::HumanBytes;
+use net_health::Names;
 use net_node::NodeId;
 use net_types::visible;
 use serde_json::{Value, json};
@@ -50,15 +50,15 @@ impl Text {
 pub struct Printer {
     is_json: bool,
     is_quiet: bool,
-    names: BTreeMap<String, String>,
-    machines: BTreeMap<String, String>,
+    /// Whether people see ids beside names.
+    is_verbose: bool,
+    names: Names,
 }
 
 impl Printer {
     /// Prints text, or JSON.
     pub fn new(is_json: bool) -> Self {
-        let (names, machines) = (BTreeMap::new(), BTreeMap::new());
-        Self { is_json, is_quiet: false, names, machines }
+        Self { is_json, is_quiet: false, is_verbose: false, names: Names::default() }
     }
 
     /// Prints no notes if `is_quiet`.
@@ -66,26 +66,40 @@ impl Printer {
         Self { is_quiet, ..self }
     }
 
-    /// Shows people names instead of node ids. JSON keeps the ids.
-    pub fn names(self, names: BTreeMap<String, String>) -> Self {
+    /// Shows people the ids of nodes beside their names if `is_verbose`.
+    pub fn verbose(self, is_verbose: bool) -> Self {
+        Self { is_verbose, ..self }
+    }
+
+    /// Shows people names instead of node ids. JSON keeps the ids, and gets keys with the names: `machine`
+    /// beside `node`, `leader_machine` beside `leader`.
+    pub fn names(self, names: Names) -> Self {
         Self { names, ..self }
     }
 
-    /// Shows the names of machines beside the ids of their nodes. JSON gets keys with them: `machine` beside
-    /// `node`, `leader_machine` beside `leader`.
-    pub fn machines(self, machines: BTreeMap<String, String>) -> Self {
-        Self { machines, ..self }
+    /// The name of the node whose id a text is.
+    fn known(&self, id: &str) -> Option<&String> {
+        let node =
+            u64::from_str_radix(id, 16).ok().map(NodeId).filter(|it| it.to_string() == id)?;
+        self.names.0.get(&node)
+    }
+
+    /// A message with names in place of the ids of nodes, unless ids are asked for.
+    pub fn renamed(&self, text: &str) -> String {
+        if self.is_json || self.is_verbose { text.to_owned() } else { self.names.apply(text) }
+    }
+
+    /// The same for the message of a failure.
+    pub fn explain(&self, failure: Failure) -> Failure {
+        Failure { message: self.renamed(&failure.message), ..failure }
     }
 
     fn named(&self, value: &Value) -> Value {
         match value {
-            Value::String(text) => {
-                let name = self.names.get(text).unwrap_or(text);
-                match self.machines.get(text) {
-                    Some(machine) => format!("{name} ({machine})").into(),
-                    None => name.as_str().into(),
-                }
-            }
+            Value::String(text) => match self.known(text) {
+                Some(name) if self.is_verbose => format!("{name} ({text})").into(),
+                _ => self.renamed(text).into(),
+            },
             Value::Array(values) => values.iter().map(|value| self.named(value)).collect(),
             // Of such a thing only the node is shown.
             Value::Object(fields) if fields.contains_key("node") => self.named(&fields["node"]),
@@ -98,9 +112,14 @@ impl Printer {
         shown("", &self.named(&node.to_string().into()))
     }
 
+    /// The same within a sentence.
+    pub(crate) fn title(&self, node: NodeId) -> String {
+        if self.names.0.contains_key(&node) { self.name_of(node) } else { format!("node {node}") }
+    }
+
     /// The same JSON with keys for the machines of the nodes in it.
     pub(crate) fn with_machines(&self, value: &Value) -> Value {
-        let name = |id: &Value| self.machines.get(id.as_str()?).map(|name| json!(name));
+        let name = |id: &Value| self.known(id.as_str()?).map(|name| json!(name));
         match value {
             Value::Array(values) => values.iter().map(|value| self.with_machines(value)).collect(),
             Value::Object(fields) => {
@@ -192,8 +211,13 @@ impl Printer {
     /// Something beside the result.
     pub fn note(&self, text: &str) {
         if !self.is_json && !self.is_quiet {
-            say(text);
+            say(&self.renamed(text));
         }
+    }
+
+    /// A note that `--quiet` does not hide.
+    pub fn warn(&self, text: &str) {
+        self.clone().quiet(false).note(text);
     }
 
     /// What a long command does; for terminals alone.
@@ -353,13 +377,13 @@ mod tests {
     }
 
     #[test]
-    fn machines_are_named_beside_the_ids_of_their_nodes() {
-        let machines = [("a1", "db-1"), ("b2", "db-2")].map(|(id, name)| (id.into(), name.into()));
-        let printer = Printer::new(true).machines(machines.into());
-        let printer = printer.names([("b2".to_owned(), "2".to_owned())].into());
-        let row = json!({ "node": "a1", "leader": "b2", "replicas": ["b2", "c3"], "log": "a1x" });
-        assert_eq!(printer.named(&row["node"]), "a1 (db-1)");
-        assert_eq!(printer.named(&row["replicas"]), json!(["2 (db-2)", "c3"]));
+    fn people_see_names_and_json_has_ids_too() {
+        let names = [(1, "db-1"), (2, "db-2")].map(|(id, name)| (NodeId(id), name.to_owned()));
+        let printer = Printer::new(false).names(Names(names.into()));
+        let [a, b, c] = [1, 2, 3].map(|id| NodeId(id).to_string());
+        let row = json!({ "node": a, "leader": b, "replicas": [b, c], "log": "1" });
+        assert_eq!(printer.named(&row["replicas"]), json!(["db-2", c]));
+        assert_eq!(printer.clone().verbose(true).named(&row["node"]), format!("db-1 ({a})"));
         let mut all = row.clone();
         all["machine"] = json!("db-1");
         all["leader_machine"] = json!("db-2");

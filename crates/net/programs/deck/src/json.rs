@@ -20,6 +20,7 @@ pub fn to_json(model: &Model) -> Value {
         json!({ "subject": failure.subject, "problem": failure.text, "command": failure.command })
     });
     json!({
+        "status": model.status.name(),
         "frozen": mesh.frozen.as_ref().map(|frozen| {
             json!({ "reason": frozen.reason, "by": frozen.by, "until_ms": frozen.until_ms })
         }),
@@ -47,7 +48,6 @@ fn nodes(mesh: &Mesh) -> Value {
             "leads": node.leads,
             "disk_bytes": activity.map(|activity| activity.disk_bytes),
             "free_bytes": activity.map(|activity| activity.free_bytes),
-            "faults": activity.map(|activity| &activity.faults),
         })
     });
     nodes.collect()

@@ -197,6 +197,12 @@ impl Mesh {
         self.labels = self.nodes.iter().map(label).collect();
     }
 
+    /// Takes over the names of a verdict, which knows those of a cluster.
+    pub(crate) fn adopt_names(&mut self, verdict: &net_health::Verdict) {
+        let named = verdict.nodes.iter().filter(|node| node.name != NodeId(node.node).to_string());
+        self.labels.extend(named.map(|node| (node.node, node.name.clone())));
+    }
+
     /// The first digits of a node's id, which commands accept.
     pub(crate) fn id(&self, node: u64) -> String {
         NodeId(node).to_string()[..self.digits.max(ID_DIGITS)].to_owned()

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use net_daemons::DaemonInfo;
+use net_health::Status;
 use net_host::activity::Overview;
 use net_redex::Report;
 
@@ -115,6 +116,7 @@ pub struct Model {
     pub(crate) program: &'static str,
     pub(crate) mesh: Mesh,
     pub(crate) failures: Vec<Failure>,
+    pub(crate) status: Status,
     /// Now, and when the newest answer came, in Unix milliseconds.
     pub(crate) now_ms: u64,
     pub(crate) heard_ms: Option<u64>,
@@ -142,6 +144,7 @@ impl Model {
             program,
             mesh: Mesh::default(),
             failures: Vec::new(),
+            status: Status::Unknown,
             now_ms: 0,
             heard_ms: None,
             fault: None,
@@ -162,9 +165,12 @@ impl Model {
     pub fn update(&mut self, now_ms: u64, answer: Result<Overview, String>) {
         self.now_ms = now_ms;
         match answer {
-            Ok(overview) => {
+            Ok(mut overview) => {
+                let (verdict, asked) = (std::mem::take(&mut overview.verdict), overview.asked);
                 self.mesh = Mesh::new(overview, &mut self.names);
-                self.failures = failures(&self.mesh, self.program);
+                self.mesh.adopt_names(&verdict);
+                self.failures = failures(&self.mesh, &verdict, asked, self.program);
+                self.status = verdict.status;
                 (self.heard_ms, self.fault) = (Some(now_ms), None);
             }
             Err(fault) => self.fault = Some(clean(&fault)),

@@ -109,9 +109,9 @@ fn of_node(model: &Model, id: u64, facts: &mut Sheet, lines: &mut Sheet) {
             let left = age(until_ms.saturating_sub(model.now_ms) / 1_000);
             facts.fact("Maintenance", &format!("for {left} more"), Tone::Busy);
         }
-        for fault in &activity.faults {
-            facts.fact("Problem", fault, Tone::Bad);
-        }
+    }
+    for failure in model.failures.iter().filter(|failure| failure.nodes.contains(&id)) {
+        facts.fact("Problem", &failure.text, Tone::Bad);
     }
     let hosted = mesh.daemons.iter().filter(|it| it.host == Some(id) && it.phase != "stopped");
     let hosted = hosted.map(|it| match it.phase.as_str() {

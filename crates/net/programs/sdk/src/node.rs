@@ -123,7 +123,7 @@ async fn store(mesh: &MeshNode, folder: &Path, secret: &Path) -> Result<Host, Er
     let blobs = net_blobs::StorageOptions { is_steady: false, ..Default::default() };
     let options = HostOptions { logs, blobs, secret, ..HostOptions::default() };
     let mut host = Host::open(mesh, folder, options).await?;
-    host.show(mesh, |_| true)?;
+    host.show(mesh, |_| true, net_host::health::HealthOptions::default())?;
     Ok(host)
 }
 

@@ -14,6 +14,8 @@ pub struct Conditions {
     pub nodes: BTreeMap<NodeId, Service>,
     /// What the health of every node shows until an operator acts.
     pub warnings: Vec<String>,
+    /// The machines that may fail at once without a loss, if a cluster promises that by its number of voters.
+    pub tolerated_failures: usize,
 }
 
 /// Why nothing may change.
@@ -44,12 +46,33 @@ pub enum Service {
         /// When others replace its replicas.
         until: UnixMillis,
     },
+    /// It is being removed from its cluster, and gives all that it has to others.
+    Leaving,
+}
+
+/// What a cluster wants of its members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The members that are being removed.
+    pub leaving: Vec<NodeId>,
+    /// See [`Conditions::tolerated_failures`].
+    pub tolerated_failures: usize,
 }
 
 impl Conditions {
     /// Whether a node may get new work.
     pub fn takes_work(&self, node: NodeId) -> bool {
         !self.nodes.contains_key(&node)
+    }
+
+    /// Whether a node is being removed.
+    pub fn is_leaving(&self, node: NodeId) -> bool {
+        self.nodes.get(&node) == Some(&Service::Leaving)
+    }
+
+    /// Whether a node is about to stop, and so is to run and lead nothing.
+    pub fn is_stopping(&self, node: NodeId) -> bool {
+        self.is_leaving(node) || self.is_in_maintenance(node)
     }
 
     /// Whether a node is in maintenance.

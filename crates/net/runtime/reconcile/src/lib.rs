@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 
 use actions::Actions;
 pub use actions::{Action, Outcome};
-pub use conditions::{Conditions, Freeze, Service};
+pub use conditions::{Conditions, Freeze, Membership, Service};
 
 /// Compares the desired state of one system with the actual one.
 pub trait Task: Send + 'static {
@@ -37,6 +37,8 @@ pub struct Reconciler(Arc<Parts>);
 struct Parts {
     actions: Mutex<Actions>,
     conditions: watch::Sender<Arc<Conditions>>,
+    /// What `conditions` is made of.
+    wishes: Mutex<(Conditions, Membership)>,
     changed: watch::Sender<()>,
     /// How many [`Paused`] exist.
     pauses: watch::Sender<usize>,
@@ -131,6 +133,20 @@ impl Reconciler {
 
     /// Says what operators want of the nodes from now on.
     pub fn set_conditions(&self, new: Conditions) {
+        self.wish(|(conditions, _)| *conditions = new);
+    }
+
+    /// Says what the cluster wants of its members from now on.
+    pub fn set_membership(&self, new: Membership) {
+        self.wish(|(_, membership)| *membership = new);
+    }
+
+    fn wish(&self, change: impl FnOnce(&mut (Conditions, Membership))) {
+        let mut wishes = lock(&self.0.wishes);
+        change(&mut wishes);
+        let (mut new, Membership { leaving, tolerated_failures }) = wishes.clone();
+        new.nodes.extend(leaving.into_iter().map(|node| (node, Service::Leaving)));
+        new.tolerated_failures = new.tolerated_failures.max(tolerated_failures);
         self.0.conditions.send_if_modified(|conditions| {
             let is_new = **conditions != new;
             if is_new {

@@ -392,6 +392,15 @@ impl Blobs {
         self.ask("info", &blob).await
     }
 
+    /// The blobs of a list that are lost for certain: all nodes answer, and they have no good copy.
+    pub async fn lost(&self, blobs: &[BlobHash]) -> Result<Vec<BlobHash>, BlobError> {
+        let mut lost = Vec::new();
+        for page in blobs.chunks(crate::protocol::PAGE) {
+            lost.extend(self.ask::<_, Vec<BlobHash>>("lost", &page).await?);
+        }
+        Ok(lost)
+    }
+
     /// Removes pieces that no kept blob needs from all nodes, or only counts them. Pieces that were stored
     /// within `age` stay: they may belong to a blob that is being sent.
     pub async fn collect(

@@ -5,7 +5,9 @@ use std::sync::atomic::AtomicU64;
 
 use net_node::NodeId;
 use net_placement::{Move, Standing, Topology};
+use net_reconcile::Conditions;
 
+use crate::gateway::USUAL_REPLICAS;
 use crate::groups::Finding;
 use crate::layout::{Change, Holder, Layout, Placed};
 use crate::peers::{ANSWER_TIME, Peers};
@@ -22,6 +24,15 @@ const MAX_CHANGES: usize = 128;
 pub(crate) struct View {
     pub(crate) topology: Topology,
     pub(crate) policies: Arc<Policies>,
+    pub(crate) conditions: Arc<Conditions>,
+}
+
+/// The copies of a blob whose names ask for so many. The usual number rises with what a cluster promises.
+pub(crate) fn copies(named: usize, conditions: &Conditions) -> usize {
+    match named < USUAL_REPLICAS {
+        true => named,
+        false => named.max(conditions.tolerated_failures + 1),
+    }
 }
 
 /// What the nodes know of a blob that has a name.
@@ -47,17 +58,21 @@ impl Census {
         let holder =
             |(node, record): &(NodeId, Record)| Holder { node: *node, shard: record.shard };
         let all: Vec<Holder> = live().map(holder).collect();
+        let wanted = copies(record.wanted(), &view.conditions);
         let (layout, wake_ms) =
-            Layout::of(&record, &all, (&view.policies, &view.topology), unix_ms());
+            Layout::of((&record, wanted), &all, (&view.policies, &view.topology), unix_ms());
         // A damaged holder repairs itself, and a whole copy is the only other thing that it can take.
         let damaged = || live().filter(|(_, record)| record.is_damaged);
         let excluded = damaged().filter(|_| matches!(layout, Layout::Shards(_)));
+        let sound = live().filter(|(_, record)| !record.is_damaged).map(holder);
+        let (leaving, holders) = sound.partition(|it| view.conditions.is_leaving(it.node));
         let placed = Placed {
             hash: record.hash,
             bytes: live().map(|(_, record)| record.whole_bytes()).max().unwrap_or(0),
-            wanted: record.wanted(),
+            wanted,
             layout,
-            holders: live().filter(|(_, record)| !record.is_damaged).map(holder).collect(),
+            holders,
+            leaving,
             excluded: excluded.map(|(node, _)| *node).collect(),
         };
         let damaged = damaged().find(|(node, _)| *node == own).map(|_| record.clone());
@@ -67,7 +82,8 @@ impl Census {
 
 impl Peers {
     pub(crate) fn view(&self) -> View {
-        View { topology: self.topology(), policies: self.store.policies() }
+        let conditions = self.reconciler.conditions();
+        View { topology: self.topology(), policies: self.store.policies(), conditions }
     }
 
     /// Asks some other nodes about a page of blobs, and takes over their names. Returns the blobs that have a
@@ -133,7 +149,8 @@ impl Peers {
         mut next: impl FnMut(&Placed, &Topology) -> Option<Change>,
     ) -> BlobResult<()> {
         // The page may be old by now, and a copy must not bring a released name back.
-        let asked = old.nodes().into_iter().chain(old.excluded.iter().copied()).collect();
+        let sources = old.sources().into_iter().map(|holder| holder.node);
+        let asked = sources.chain(old.excluded.iter().copied()).collect();
         let Some(Census { record, mut placed, .. }) =
             self.census(vec![old.hash], asked, view).await?.0.pop()
         else {
@@ -159,6 +176,15 @@ impl Peers {
             }
         }
         result
+    }
+
+    /// Has the holders of a blob read their pieces, and repair them.
+    pub(crate) async fn verify(&self, census: &Census) -> BlobResult<()> {
+        let Census { record, placed, .. } = census;
+        let verified = &mut Vec::new();
+        Step { peers: self, record, placed, is_move: true, verified }
+            .verify_others(self.own())
+            .await
     }
 }
 
@@ -217,7 +243,7 @@ impl Step<'_> {
 
     /// Has a node get all pieces of a copy or a shard.
     async fn copy(&mut self, node: NodeId, shard: Option<Shard>, need: Need) -> BlobResult<()> {
-        let whole = self.placed.holders.iter().filter(|holder| holder.shard.is_none());
+        let whole = self.placed.sources().into_iter().filter(|holder| holder.shard.is_none());
         let hold = StoreCopy {
             record: Record { shard, is_damaged: false, ..self.record.clone() },
             from: whole.map(|holder| holder.node.0).collect(),

@@ -14,6 +14,7 @@ use net_node::NodeId;
 use net_placement::Standing;
 use net_types::lock;
 
+use crate::census::copies;
 use crate::layout::Holder;
 use crate::limits::MOVE_BYTES_PER_SECOND;
 use crate::peers::Peers;
@@ -155,10 +156,14 @@ impl Peers {
         copied: &AtomicU64,
     ) -> (Vec<NodeId>, Option<BlobError>) {
         let (mut topology, mut doubtful) = (self.topology(), self.doubtful());
-        let (mut held, mut chosen) = (vec![self.own()], vec![self.own()]);
+        let conditions = self.reconciler.conditions();
+        let wanted = copies(record.wanted(), &conditions);
+        let mut held: Vec<NodeId> =
+            [self.own()].into_iter().filter(|own| !conditions.is_leaving(*own)).collect();
+        let mut chosen = held.clone();
         let (mut copying, mut last) = (FuturesUnordered::new(), None);
         loop {
-            while chosen.len() < record.wanted()
+            while chosen.len() < wanted
                 && let Some(node) = topology.next(&record.hash.0, &chosen, |_| true)
             {
                 let is_urgent = topology.nodes[&node].standing == Standing::Full;
@@ -182,7 +187,10 @@ impl Peers {
                     (vec![node], Standing::Closed)
                 }
                 // A blob on one node is lost with its disk.
-                None if held.len() < record.wanted().min(SAFE_COPIES) && !doubtful.is_empty() => {
+                None if held.len()
+                    < wanted.min(SAFE_COPIES.max(conditions.tolerated_failures + 1))
+                    && !doubtful.is_empty() =>
+                {
                     doubtful.retain(|node| !held.contains(node));
                     (std::mem::take(&mut doubtful), Standing::Steady)
                 }

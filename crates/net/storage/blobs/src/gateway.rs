@@ -110,12 +110,15 @@ async fn keep_once(
     Ok(held.into_iter().map(|node| node.0).collect())
 }
 
-/// The copies that an upload needs if its caller names no number: most of those that the nodes can store.
+/// The copies that an upload needs if its caller names no number: most of those that the nodes can store,
+/// and more than a cluster promises to survive the loss of.
 fn majority(peers: &Peers, record: &Record) -> usize {
     let conditions = peers.reconciler.conditions();
-    let takes_copies = |node: &NodeId| *node == peers.own() || conditions.takes_work(*node);
+    let takes_copies = |node: &NodeId| {
+        *node == peers.own() && !conditions.is_leaving(*node) || conditions.takes_work(*node)
+    };
     let nodes = peers.nodes().into_iter().chain(peers.absent()).filter(takes_copies).count();
-    record.wanted().min(nodes) / 2 + 1
+    (record.wanted().min(nodes) / 2 + 1).max(nodes.min(conditions.tolerated_failures + 1))
 }
 
 /// The newest state of a blob's name on the nodes that answer.
@@ -206,7 +209,12 @@ pub(crate) async fn forget_node(peers: &Peers, node: NodeId) -> BlobResult<()> {
 /// Blobs that any node keeps, by hash.
 pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<Listed> {
     peers.settle().await;
-    let pages: NodeResults<Vec<Record>> = peers.ask_all("records", &after).await;
+    Ok(list_at(peers, peers.nodes(), after).await)
+}
+
+/// The same for some nodes.
+pub(crate) async fn list_at(peers: &Peers, nodes: Vec<NodeId>, after: Option<BlobHash>) -> Listed {
+    let pages: NodeResults<Vec<Record>> = peers.ask_each(nodes, "records", &after).await;
     let (mut next, mut silent) = (None::<BlobHash>, Vec::new());
     let mut records = Vec::new();
     for (node, page) in pages {
@@ -226,7 +234,7 @@ pub(crate) async fn list(peers: &Peers, after: Option<BlobHash>) -> BlobResult<L
     }
     let mut blobs = merged(records);
     blobs.retain(|blob| next.is_none_or(|next| blob.hash <= next));
-    Ok(Listed { blobs, next, silent })
+    Listed { blobs, next, silent }
 }
 
 /// A blob if any node that answers keeps it.
@@ -251,7 +259,7 @@ pub(crate) async fn info(peers: &Peers, blob: BlobHash) -> BlobResult<Option<Blo
 }
 
 /// Kept blobs by hash, from the records of all nodes.
-fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
+pub(crate) fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<BlobInfo> {
     let mut found = BTreeMap::<BlobHash, (Record, Vec<(u64, bool, Option<Shard>)>)>::new();
     for (node, record) in records {
         let (known, nodes) =

@@ -1,4 +1,4 @@
-//! The metrics and the faults of a node's blobs. Neither waits for the disk.
+//! The metrics and the faults of a node's blobs.
 
 use std::sync::atomic::Ordering;
 
@@ -6,8 +6,9 @@ use net_metrics::Families;
 use net_types::lock;
 use prometheus::core::Collector;
 
-use crate::BlobStorage;
+use crate::limits::MAX_PIECE_BYTES;
 use crate::store::Store;
+use crate::{BlobStorage, Pressure};
 
 impl BlobStorage {
     /// Counts for Prometheus.
@@ -82,6 +83,11 @@ impl Store {
             "{unreadable} blobs cannot be read: the nodes that answer have too few of their shards. Start the \
              other nodes; if all run, \"blob scrub --wait\" lists the lost blobs"
         );
-        (count > 0).then_some(text).into_iter().chain((unreadable > 0).then_some(lost)).collect()
+        let is_full = self.pressure().is_ok_and(|pressure| pressure == Pressure::Full)
+            || self.free_bytes().is_ok_and(|free| free < MAX_PIECE_BYTES as u64);
+        let full = "the room for files is almost used up, and uploads may fail. Enlarge the disk, or run \
+                    `net-mesh blob gc`";
+        let all = [(count > 0, text), (unreadable > 0, lost), (is_full, full.to_owned())];
+        all.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect()
     }
 }

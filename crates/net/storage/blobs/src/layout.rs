@@ -64,12 +64,12 @@ impl Layout {
 
     /// The layout of a blob now, and the time at which its age changes that, Unix milliseconds.
     pub(crate) fn of(
-        record: &Record,
+        (record, wanted): (&Record, usize),
         holders: &[Holder],
         (policies, topology): (&Policies, &Topology),
         now_ms: u64,
     ) -> (Self, Option<u64>) {
-        let copies = Self::Copies(record.wanted());
+        let copies = Self::Copies(wanted);
         let Some((code, due_ms)) = policies.of(record) else { return (copies, None) };
         let codes: BTreeSet<Erasure> =
             holders.iter().filter_map(|it| Some(it.shard?.code)).collect();
@@ -133,6 +133,8 @@ pub(crate) struct Placed {
     pub(crate) layout: Layout,
     /// The nodes with a sound copy or shard.
     pub(crate) holders: Vec<Holder>,
+    /// The same for nodes that are being removed. They are sources for copies, and count for nothing else.
+    pub(crate) leaving: Vec<Holder>,
     /// Nodes that are not to get a copy or a shard.
     pub(crate) excluded: Vec<NodeId>,
 }
@@ -140,6 +142,11 @@ pub(crate) struct Placed {
 impl Placed {
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         nodes(&self.holders)
+    }
+
+    /// All nodes from which the blob can be read.
+    pub(crate) fn sources(&self) -> Vec<Holder> {
+        [&self.holders[..], &self.leaving].concat()
     }
 
     pub(crate) fn shard_at(&self, node: NodeId) -> Option<Shard> {
@@ -176,7 +183,7 @@ impl Placed {
 
     /// The next step towards the layout, with the least risk. `None` if nothing better can be had.
     pub(crate) fn next_change(&self, topology: &Topology) -> Option<Change> {
-        margin(&self.holders)?;
+        margin(&self.sources())?;
         let (key, useful) = (&self.hash.0[..], self.layout.useful(&self.holders));
         let useless = self.holders.iter().find(|holder| !useful.contains(holder));
         let (absent, held) = (self.absent_shards(), nodes(&useful));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::iter;
+use net_health::Handover;
 use net_node::{MeshNode, NodeId};
 use net_placement::Heat;
 use net_reconcile::Reconciler;
@@ -72,6 +73,8 @@ pub(crate) struct Peers {
     pub(crate) untidy: Mutex<BTreeSet<u32>>,
     /// All nodes and the present ones, when the missing copies were last counted.
     pub(crate) counted_among: Mutex<(Vec<NodeId>, Vec<NodeId>)>,
+    /// How far this node is with its handover, and for which leaving nodes.
+    pub(crate) handover: Mutex<Option<(Vec<NodeId>, Handover)>>,
 }
 
 impl Peers {
@@ -99,6 +102,7 @@ impl Peers {
             leaving: Leaving::default(),
             untidy: Mutex::default(),
             counted_among: Mutex::default(),
+            handover: Mutex::default(),
         }
     }
 

@@ -250,11 +250,11 @@ impl BlobInfo {
         self.nodes.iter().copied().map(NodeId)
     }
 
-    /// Whether the blob can be read from those of its nodes that `stay`.
-    pub fn is_readable_from(&self, stay: impl Fn(NodeId) -> bool) -> bool {
+    /// Whether these nodes have a copy, or enough shards.
+    pub fn is_readable(&self) -> bool {
         let shard = |node: NodeId| self.shards.iter().find(|(id, _)| *id == node.0).map(|it| it.1);
-        let left = self.holders().filter(|node| stay(*node));
-        margin(&left.map(|node| Holder { node, shard: shard(node) }).collect::<Vec<_>>()).is_some()
+        let holders = self.holders().map(|node| Holder { node, shard: shard(node) });
+        margin(&holders.collect::<Vec<_>>()).is_some()
     }
 }
 

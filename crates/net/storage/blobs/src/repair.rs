@@ -147,7 +147,12 @@ impl Repair {
         let resting = away.filter(|node| conditions.is_in_maintenance(**node)).count();
         let nodes = view.topology.nodes.len();
         let round = Round {
-            context: fingerprint([context(&view.topology), view.policies.digest(), resting as u64]),
+            context: fingerprint([
+                context(&view.topology),
+                view.policies.digest(),
+                resting as u64,
+                conditions.tolerated_failures as u64,
+            ]),
             is_mirror: nodes <= USUAL_REPLICAS
                 && nodes == self.digests.len() + 1
                 && view.policies.live().next().is_none(),
@@ -259,7 +264,7 @@ impl Look<'_> {
             let work = peers.change(&placed, &mut self.view, false, next);
             peers.act(("copy blob", &reason), placed.hash, work).await
         };
-        let unreadable = margin(&placed.holders).is_none().into();
+        let unreadable = margin(&placed.sources()).is_none().into();
         Verdict { finding, missing: missing as u64, unreadable, wake_ms }
     }
 }

@@ -73,12 +73,13 @@ impl Peers {
         roster.remembered.keys().map(|id| NodeId(*id)).filter(|id| !nodes.contains(id)).collect()
     }
 
-    /// All nodes that store blobs, the absent ones too.
+    /// All nodes that store blobs, the absent ones too, unless they are being removed.
     pub(crate) fn topology(&self) -> Topology {
         let conditions = self.reconciler.conditions();
         let present =
             self.nodes().into_iter().map(|id| (id, id == self.own() || !self.is_away(id)));
-        let all: Vec<_> = present.chain(self.absent().into_iter().map(|id| (id, false))).collect();
+        let all = present.chain(self.absent().into_iter().map(|id| (id, false)));
+        let all: Vec<_> = all.filter(|(id, _)| !conditions.is_leaving(*id)).collect();
         let candidate = |(id, answers): (NodeId, bool)| {
             let listed = self.node.location_of(id);
             let roster = lock(&self.roster);

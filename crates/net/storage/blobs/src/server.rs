@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use crate::blobs::Blobs;
 use crate::encryption::Encrypt;
 use crate::groups::fingerprint;
+use crate::handover::HandoverTask;
 use crate::limits::MAX_ASKED_PIECES;
 use crate::mover::Mover;
 use crate::peers::Peers;
@@ -30,8 +31,8 @@ use crate::shares::Charge;
 use crate::store::{Store, unix_ms};
 use crate::totals::{ROSTER, Totals};
 use crate::{
-    Access, Admission, BlobError, BlobHash, Collected, Members, Reserved, Teams, Usage, gateway,
-    scrub,
+    Access, Admission, BlobError, BlobHash, Collected, Inventory, Members, Reserved, Teams, Usage,
+    gateway, scrub,
 };
 
 /// Time between two steps of a copy.
@@ -43,6 +44,7 @@ pub struct BlobStorage {
     blobs: Blobs,
     pub(crate) store: Weak<Store>,
     served: Mutex<Vec<Served>>,
+    pub(crate) inventory: Inventory,
     #[cfg(test)]
     pub(crate) peers: Arc<Peers>,
     pub(crate) tasks: Mutex<Vec<Running>>,
@@ -145,6 +147,7 @@ impl BlobStorage {
             blobs,
             store: Arc::downgrade(&peers.store),
             served,
+            inventory: Inventory::new(&peers),
             #[cfg(test)]
             peers: peers.clone(),
             tasks: Mutex::new(vec![
@@ -152,6 +155,7 @@ impl BlobStorage {
                 reconciler.run(scrub::task(&peers)),
                 reconciler.run(Survey::new(peers.clone())),
                 reconciler.run(Mover::new(peers.clone())),
+                reconciler.run(HandoverTask::new(peers.clone())),
                 reconciler.run(Repair::new(peers)),
             ]),
         })
@@ -160,6 +164,11 @@ impl BlobStorage {
     /// The blobs of the mesh.
     pub fn blobs(&self) -> &Blobs {
         &self.blobs
+    }
+
+    /// Tells who holds the blobs of the mesh.
+    pub fn inventory(&self) -> &Inventory {
+        &self.inventory
     }
 
     /// Stores nothing more for others.
@@ -327,6 +336,10 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
     let service = on(service, peers, ("info", Access::Read), async |peers, blob: BlobHash| {
         gateway::info(&peers, blob).await
     });
+    let service =
+        on(service, peers, ("lost", Access::Read), async |peers, blobs: Vec<BlobHash>| {
+            crate::dataset::lost(&peers, blobs).await
+        });
     let releasing = peers.clone();
     let service = service.unary("release-all", move |context: CallContext, release: Release| {
         let (peers, caller) = (releasing.clone(), context.peer);

@@ -185,7 +185,7 @@ impl Store {
     }
 
     /// Bytes of further pieces that fit.
-    fn free_bytes(&self) -> io::Result<u64> {
+    pub(crate) fn free_bytes(&self) -> io::Result<u64> {
         let used = self.piece_bytes();
         let left = self.capacity_bytes.map_or(u64::MAX, |capacity| capacity.saturating_sub(used));
         Ok(self.disk_usage()?.spare_bytes().min(left))

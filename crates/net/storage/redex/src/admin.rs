@@ -84,6 +84,36 @@ pub(crate) fn settings_for(name: &str, settings: Settings) -> Settings {
 }
 
 impl Logs {
+    /// Refuses to change a log while the mesh is frozen.
+    pub(crate) async fn check_freeze(&self, what: &str, name: &str) -> LogsResult<()> {
+        match &self.reconciler.current_conditions().await.freeze {
+            Some(freeze) => Err(LogsError::Denied(format!(
+                "cannot {what} {name}: {freeze}. End the freeze with `net-mesh ice thaw`"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes for the audit what a caller has had this node do with a log, which its id may stand for.
+    pub(crate) async fn audited<T>(
+        &self,
+        caller: NodeId,
+        (log, words): (&str, impl FnOnce(&str) -> String),
+        work: impl Future<Output = LogsResult<T>>,
+    ) -> LogsResult<T> {
+        let words = words(&self.name_of(log).unwrap_or_else(|| log.to_owned()));
+        let done = work.await;
+        let text = match &done {
+            Ok(_) => words,
+            Err(LogsError::NotFound { .. } | LogsError::Settings(_)) => return done,
+            Err(LogsError::Denied(_)) => format!("was refused: {words}"),
+            // It may have happened in part.
+            Err(_) => format!("failed, or gave no answer: {words}"),
+        };
+        self.audit.iter().for_each(|audit| audit(caller, text.clone()));
+        done
+    }
+
     /// Refuses a client that wants to change a log which only nodes write: the list of names, or the history of
     /// a daemon.
     pub(crate) fn check_client(&self, what: &str, id: &str) -> LogsResult<()> {

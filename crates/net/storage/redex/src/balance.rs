@@ -22,7 +22,7 @@ use crate::limits::{MAX_MOVE_PAUSE, MOVE_BYTES_PER_SECOND};
 use crate::loads::OptionalMove;
 use crate::plan::Presence;
 use crate::protocol::Inspect;
-use crate::replicate::{JOIN_TIME, PUNISHMENT, named};
+use crate::replicate::{JOIN_TIME, PUNISHMENT};
 use crate::store::{ReplicaHandle, id_bytes};
 use crate::{Logs, Manifest};
 
@@ -129,7 +129,8 @@ impl Balancer {
             let members = &voters(&manifest);
             let is_movable = only.is_none_or(|id| id == manifest.id)
                 && !self.postponed.contains_key(&manifest.id)
-                && members.len() >= manifest.wanted()
+                && members.len() >= self.logs.wanted(&manifest)
+                && self.logs.wished_nodes(&manifest).is_none()
                 && members.iter().all(|member| nodes.get(member) == Some(&Presence::Steady));
             if !is_movable {
                 return None;
@@ -220,8 +221,7 @@ impl Balancer {
     }
 
     fn reason(&self, choice: &Choice) -> String {
-        let [from, to] =
-            [choice.change.from, choice.change.to].map(|it| named(&self.logs.node, it));
+        let [from, to] = [choice.change.from, choice.change.to].map(|it| format!("node {it}"));
         match choice.why {
             Why::Crowded => {
                 format!("{from} shares its zone or machine with another replica; {to} is safer")

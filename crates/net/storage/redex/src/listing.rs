@@ -11,6 +11,7 @@ use net_node::NodeId;
 use crate::logs::ASKED;
 use crate::names::{Listed, NAMES};
 use crate::protocol::{LogSummary, LogsResult, ReplicaReport};
+use crate::routing::Seen;
 use crate::{Logs, LogsError, Manifest};
 
 impl Logs {
@@ -80,7 +81,7 @@ impl Logs {
         let (mut logs, mut silent) = (BTreeMap::<String, LogSummary>::new(), Vec::new());
         for (node, list) in lists {
             silent.extend(list.is_err().then_some(node));
-            for log in list.unwrap_or_default() {
+            for (log, _) in list.unwrap_or_default() {
                 // A log whose manifest cannot be read has no id.
                 let Manifest { id, name, .. } = &log.manifest;
                 let key = if id.is_empty() { name } else { id };
@@ -93,14 +94,14 @@ impl Logs {
         (logs, silent)
     }
 
-    async fn replicas_of(&self, node: NodeId) -> LogsResult<Vec<LogSummary>> {
+    pub(crate) async fn replicas_of(&self, node: NodeId) -> LogsResult<Vec<Seen>> {
         let (mut logs, mut after) = (Vec::new(), String::new());
         loop {
             let page: Vec<(LogSummary, ReplicaReport)> =
                 self.ask_replica(node, "list", &after).await?;
             let Some((last, _)) = page.last() else { return Ok(logs) };
             after.clone_from(&last.manifest.name);
-            logs.extend(page.into_iter().map(|(log, _)| log));
+            logs.extend(page);
         }
     }
 }

@@ -39,7 +39,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// Time in which nodes that store logs are to be found.
 pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// Replicas of a log whose creator does not say.
-const USUAL_REPLICAS: usize = 3;
+pub(crate) const USUAL_REPLICAS: usize = 3;
 /// Nodes that are asked at once.
 pub(crate) const ASKED: usize = 16;
 /// Appends of one program that are under way at once; others wait for their turn.
@@ -170,7 +170,8 @@ impl Logs {
     /// Nodes that are to store logs, but have not been heard of since they came. Without them, a new log would
     /// have too few replicas in a new cluster.
     fn awaited(&self, nodes: &[NodeId]) -> Vec<NodeId> {
-        let Some(members) = self.members.as_ref().filter(|_| nodes.len() < USUAL_REPLICAS) else {
+        let Some(members) = self.members.as_ref().filter(|_| nodes.len() < self.usual_replicas())
+        else {
             return Vec::new();
         };
         let mut absent = lock(&self.absent);
@@ -368,6 +369,7 @@ impl Logs {
             }
         };
         let id = self.resolve(&name).await?;
+        self.check_freeze("remove", &name).await?;
         let what = format!("remove {name:?}");
         let removed = Change::Removed { id: id.clone() };
         let (log, _) = match self.find(&name, &id).await {
@@ -456,7 +458,14 @@ impl Logs {
             Command::Trim { log, before } => {
                 let log = self.open(&log).await?;
                 self.check_client("trim", log.id())?;
+                self.check_freeze("trim", log.name()).await?;
                 log.trim(before).await
+            }
+            Command::SetReplicas { log, replicas } => {
+                self.set_replicas(&log, replicas).await.map(|()| 0)
+            }
+            Command::Move { log, from, to } => {
+                self.move_replica(&log, NodeId(from), NodeId(to)).await.map(|()| 0)
             }
         }
     }

@@ -92,7 +92,7 @@ pub struct Manifest {
     /// The team that created it, whose share of each replica's disk it uses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
-    /// Nodes that are to keep the log once there are so many, if it began with fewer.
+    /// Nodes that are to keep the log once there are so many; 0 if its creator has chosen the number.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wanted: usize,
     /// How the members have changed, unless they are the first ones.
@@ -163,11 +163,6 @@ impl Manifest {
     /// How new the members are. See [`Change::epoch`].
     pub(crate) fn epoch(&self) -> [u64; 3] {
         self.change.as_ref().map_or([0; 3], |change| change.epoch)
-    }
-
-    /// Nodes that are to keep the log.
-    pub fn wanted(&self) -> usize {
-        self.wanted.max(self.settings.replicas)
     }
 
     pub(crate) fn replicas(&self) -> Members {

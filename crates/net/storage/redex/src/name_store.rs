@@ -14,7 +14,7 @@ pub trait NameStore: Send + Sync + 'static {
     /// Gives a name to a log, unless another log has it.
     fn add(&self, log: Listed) -> BoxFuture<'_, Result<(), LogsError>>;
 
-    /// Replaces the entry of a log by one that [supersedes](Listed::supersedes) it.
+    /// [Updates](Listed::update) the entry of a log.
     fn update(&self, log: Listed) -> BoxFuture<'_, Result<(), LogsError>>;
 
     /// Takes a name from the log with an id, if that log has it.

@@ -29,18 +29,43 @@ pub struct Listed {
     /// begun: empty replicas would then replace its events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Box<Manifest>>,
+    /// What people have asked for since it was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wish: Option<Wish>,
+}
+
+/// Where people want the replicas of a log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wish {
+    /// Counts the wishes for the log; the greater is newer.
+    pub version: u64,
+    /// The number of replicas, in place of that of the manifest.
+    pub replicas: Option<usize>,
+    /// Node ids of the replicas, while these nodes take the log and it has so many. Empty if any will do.
+    pub nodes: Vec<u64>,
 }
 
 impl Listed {
     pub(crate) fn new(manifest: &Manifest) -> Self {
         let Manifest { name, id, members, .. } = manifest.clone();
-        Self { name, id, members, epoch: manifest.epoch(), manifest: None }
+        Self { name, id, members, epoch: manifest.epoch(), manifest: None, wish: None }
     }
 
     /// Whether this is a later state of the same log than `known`.
     pub fn supersedes(&self, known: &Self) -> bool {
         let age = |log: &Self| (log.epoch, log.manifest.is_none());
         self.id == known.id && age(self) > age(known)
+    }
+
+    /// Takes over the members and the wish of another state of the same log, as far as they are newer.
+    pub fn update(&mut self, other: Self) {
+        let version = |log: &Self| log.wish.as_ref().map(|wish| wish.version);
+        if self.id == other.id && version(&other) > version(self) {
+            self.wish.clone_from(&other.wish);
+        }
+        if other.supersedes(self) {
+            *self = Self { wish: self.wish.take(), ..other };
+        }
     }
 }
 
@@ -135,11 +160,9 @@ impl Names {
     }
 
     fn add(&mut self, log: Listed) {
-        let is_wanted = match self.by_name.get(&log.name) {
-            Some(known) => log.supersedes(known),
-            None => !self.by_id.contains_key(&log.id),
-        };
-        if is_wanted {
+        if let Some(known) = self.by_name.get_mut(&log.name) {
+            known.update(log);
+        } else if !self.by_id.contains_key(&log.id) {
             self.by_id.insert(log.id.clone(), log.name.clone());
             self.by_name.insert(log.name.clone(), log);
         }
@@ -196,7 +219,7 @@ mod tests {
 
     fn log(name: &str, id: &str) -> Listed {
         let (name, id) = (name.to_owned(), id.to_owned());
-        Listed { name, id, members: Vec::new(), epoch: [0; 3], manifest: None }
+        Listed { name, id, members: Vec::new(), epoch: [0; 3], manifest: None, wish: None }
     }
 
     #[test]

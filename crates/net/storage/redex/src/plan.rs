@@ -1,8 +1,8 @@
 //! Which nodes are to keep a log: a decision without clock or network, from what a node knows of the others.
 //!
-//! Invariants: a log never gets fewer replicas; its number of replicas stays odd while it grows, since an even
-//! one survives no more failures; nothing is replaced while a third of the nodes is gone, since the fault may
-//! then be in the network.
+//! Invariants: a log gets fewer replicas only if no node can replace a removed one; its number of replicas
+//! stays odd while it grows, since an even one survives no more failures; nothing is replaced while a third of
+//! the nodes is gone, since the fault may then be in the network.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) enum Presence {
     Cordoned,
     /// It was not heard for so long.
     Gone(Duration),
-    /// It does not belong to the others any more.
+    /// It does not belong to the others any more, or is being removed.
     Removed,
 }
 
@@ -80,7 +80,9 @@ pub(crate) fn plan(
     }
     best.truncate(size);
     if size < members.len() {
-        return Plan::Wait;
+        // A node that was removed never answers again, so the log is no safer with it.
+        let is_final = lost.iter().all(|id| nodes.get(id) == Some(&Presence::Removed));
+        return if is_final && size > 0 { Plan::Move(best) } else { Plan::Wait };
     }
     match best.iter().all(|id| members.contains(id)) {
         true if is_missing => Plan::Wait,
@@ -179,7 +181,8 @@ mod tests {
         use Presence::{Gone, Removed, Steady};
         let nodes = [(1, Steady), (2, Steady), (3, Removed), (4, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &nodes), moved(&[1, 2, 4]));
-        assert_eq!(decide(&[1, 2, 3], 3, &nodes[..3]), Plan::Wait, "no other node");
+        assert_eq!(decide(&[1, 2, 3], 3, &nodes[..3]), moved(&[1, 2]), "no other node");
+        assert_eq!(decide(&[3], 3, &nodes[2..3]), Plan::Wait, "no node at all");
         let nodes = [(1, Removed), (2, Removed), (3, Steady), (4, Steady), (5, Steady)];
         assert_eq!(decide(&[1, 2, 3], 3, &nodes), moved(&[3, 4, 5]), "they are no failure");
         let nodes = [(1, Removed), (2, Gone(PATIENCE / 2)), (3, Steady), (4, Steady)];

@@ -194,6 +194,8 @@ pub(crate) enum Command {
     Create { log: String, settings: Settings },
     Remove { log: String },
     Trim { log: String, before: u64 },
+    SetReplicas { log: String, replicas: usize },
+    Move { log: String, from: u64, to: u64 },
 }
 
 /// Have a log continue with what one node has.

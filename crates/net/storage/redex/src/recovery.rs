@@ -9,7 +9,7 @@ use crate::logs::ASKED;
 use crate::names::{Change, Listed, NAMES};
 use crate::protocol::{LIST, LogsResult, Recover};
 use crate::registry::{Home, Registry};
-use crate::{Log, LogSummary, Logs, LogsError};
+use crate::{Log, LogSummary, Logs, LogsError, Storage};
 
 const WRITE: &str = "write the list of logs";
 
@@ -115,6 +115,7 @@ impl Logs {
             let recover = Recover { log: name.to_owned(), from: from.0 };
             return self.ask_gate(gate, "recover", &recover).await;
         }
+        self.check_freeze("recover", name).await?;
         let status = self.status(name).await?;
         if !status.needs_recovery() {
             let text = format!("the log {name} needs no recovery: enough of its replicas answer");
@@ -135,6 +136,28 @@ impl Logs {
         let found = found.iter().filter(|log| lists.contains(&&log.manifest.list));
         known.extend(found.map(|log| Listed::new(&log.manifest)));
         self.enter(registry, known).await
+    }
+}
+
+impl Storage {
+    /// Has each replica of this node continue alone whose log has lost its majority with the nodes that were
+    /// removed. For the last member of a cluster. Returns the names of the logs, each with its result.
+    pub async fn continue_alone(&self) -> Vec<(String, Result<(), LogsError>)> {
+        let (logs, mut results) = (self.logs(), Vec::new());
+        for held in logs.store().map(|store| store.all()).unwrap_or_default() {
+            let manifest = held.manifest();
+            let is_left = manifest.members().any(|node| node == logs.node.node_id());
+            let lacks = |set: &Vec<u64>| {
+                let removed = set.iter().filter(|node| logs.has_removed(NodeId(**node))).count();
+                !set.is_empty() && 2 * removed >= set.len()
+            };
+            let next = manifest.change.iter().map(|change| &change.next);
+            if is_left && !manifest.has_ended() && next.chain([&manifest.members]).any(lacks) {
+                let result = async { held.running()?.continue_alone().await }.await;
+                results.push((manifest.name.clone(), result));
+            }
+        }
+        results
     }
 }
 

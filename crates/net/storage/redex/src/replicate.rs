@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use net_node::{MeshNode, NodeId};
+use net_node::NodeId;
 use net_reconcile::{ActionGuard, Conditions, Reconciler, Service};
 use net_replica::Stage;
 use net_types::lock;
@@ -27,6 +27,8 @@ pub(crate) const JOIN_TIME: Duration = Duration::from_secs(600);
 pub(crate) const PUNISHMENT: Duration = Duration::from_secs(3_600);
 /// Time between two notes that a frozen mesh keeps a log as it is.
 const FROZEN_LOOK: Duration = Duration::from_secs(60);
+/// Time in which a small log has moved.
+const QUICK_MOVE: Duration = Duration::from_secs(2);
 
 /// A log whose replicas are changing.
 struct Moving {
@@ -60,14 +62,6 @@ fn leads(held: &Arc<Held>) -> Option<&ReplicaHandle> {
     }
 }
 
-/// A node for people: its machine's name beside its id.
-pub(crate) fn named(node: &MeshNode, id: NodeId) -> String {
-    match node.machine_of(id) {
-        Some(machine) => format!("node {id} ({machine})"),
-        None => format!("node {id}"),
-    }
-}
-
 impl Replication {
     pub(crate) fn new(logs: Logs, options: &StorageOptions) -> Self {
         Self {
@@ -88,6 +82,11 @@ impl Replication {
         let conditions = self.reconciler.conditions();
         self.hand_over(held, &conditions);
         self.replicate(held, &conditions);
+    }
+
+    /// Whether a log is changing its replicas, so that the next one may be waiting.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.moving.as_ref().is_some_and(|moving| moving.since.elapsed() < QUICK_MOVE)
     }
 
     /// All nodes that store logs, and those that should.
@@ -116,6 +115,7 @@ impl Replication {
         for (id, service) in &conditions.nodes {
             nodes.entry(*id).and_modify(|presence| match (*presence, service) {
                 (Presence::Removed, _) | (Presence::Gone(_), Service::Cordoned) => {}
+                (_, Service::Leaving) => *presence = Presence::Removed,
                 _ => *presence = Presence::Cordoned,
             });
         }
@@ -208,23 +208,23 @@ impl Replication {
 
     /// Says why a log gets other replicas.
     fn reason(&self, manifest: &Manifest, nodes: &BTreeMap<NodeId, Presence>) -> String {
-        let node = &self.logs.node;
         let why = |id: &u64| match nodes.get(&NodeId(*id))? {
             Presence::Gone(time) if *time >= self.patience => {
                 let time = match time.as_secs() {
                     seconds @ 0..120 => format!("{seconds} s"),
                     seconds => format!("{} min", seconds / 60),
                 };
-                Some(format!("{} is gone for {time}", named(node, NodeId(*id))))
+                Some(format!("node {} is gone for {time}", NodeId(*id)))
             }
-            Presence::Removed => {
-                Some(format!("{} was removed from the cluster", named(node, NodeId(*id))))
-            }
-            Presence::Passing => Some(format!("{} may end soon", named(node, NodeId(*id)))),
+            Presence::Removed => Some(format!("node {} leaves the cluster", NodeId(*id))),
+            Presence::Passing => Some(format!("node {} may end soon", NodeId(*id))),
             Presence::Gone(_) | Presence::Steady | Presence::Cordoned => None,
         };
-        let (has, wanted) = (manifest.members.len(), manifest.wanted());
-        let grows = || format!("the log has {has} of {wanted} replicas, and there are new nodes");
+        let (has, wanted) = (manifest.members.len(), self.logs.wanted(manifest));
+        let grows = || match has < wanted {
+            true => format!("the log has {has} of {wanted} replicas, and there are new nodes"),
+            false => "a user has asked for that".to_owned(),
+        };
         manifest.members.iter().find_map(why).unwrap_or_else(grows)
     }
 
@@ -240,13 +240,15 @@ impl Replication {
             });
         }
         let led: Vec<&ReplicaHandle> = held.iter().filter_map(leads).collect();
-        let topology = self.logs.topology(&nodes);
+        let (topology, logs) = (self.logs.topology(&nodes), self.logs.clone());
         let decide = |handle: &ReplicaHandle| {
             let manifest = handle.manifest();
             let all: Vec<NodeId> = manifest.members().collect();
             let (members, joining) = all.split_at(manifest.members.len());
-            let (key, wanted) = (manifest.name.as_bytes(), manifest.wanted());
-            (members.to_vec(), plan(key, (members, joining), wanted, (&nodes, &topology), patience))
+            let (key, wanted) = (manifest.name.as_bytes(), logs.wanted(&manifest));
+            let wished = logs.wished_move(&manifest, (&nodes, &topology)).map(Plan::Move);
+            let plan = || plan(key, (members, joining), wanted, (&nodes, &topology), patience);
+            (members.to_vec(), wished.unwrap_or_else(plan))
         };
         let due = led.iter().find_map(|handle| match decide(handle) {
             (_, Plan::Move(to)) => Some((*handle, to)),

@@ -4,6 +4,7 @@
 //! that its log names; the sessions of the mesh prove who sends.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net_node::{
@@ -11,6 +12,7 @@ use net_node::{
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use crate::access::{Guard, Intent, Use};
 use crate::protocol::{
@@ -23,6 +25,8 @@ use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
 
 /// Logs in one answer.
 const MAX_LISTED: usize = 256;
+/// Time between two checks whether a replica that sends frames still belongs to the nodes that store logs.
+const RECHECK: Duration = Duration::from_millis(250);
 
 /// What answers are made of.
 struct Parts {
@@ -118,13 +122,27 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     });
     let command = |guard: &Guard, caller, command: &Command| match command {
         Command::Create { log, .. } => guard.check(caller, Intent::Log(Use::Append, log)),
-        Command::Remove { log } | Command::Trim { log, .. } => {
+        Command::Remove { log } | Command::Trim { log, .. } | Command::SetReplicas { log, .. } => {
             guard.check_log(caller, log, Use::Remove)
         }
+        Command::Move { .. } => guard.check(caller, Intent::Store),
     };
     let service = on(service, parts, "command", command, async |parts, caller, it: Command| {
         let team = parts.guard.teams.as_ref().and_then(|teams| teams(caller));
-        parts.logs().for_team(team.as_deref()).command(it).await
+        let logs = parts.logs().for_team(team.as_deref());
+        let (log, before, after) = match it.clone() {
+            Command::Create { .. } => return logs.command(it).await,
+            Command::Remove { log } => (log, "removed", String::new()),
+            Command::Trim { log, before } => (log, "trimmed", format!(" before event {before}")),
+            Command::SetReplicas { log, replicas } => {
+                (log, "set", format!(" to {replicas} replicas"))
+            }
+            Command::Move { log, from, to } => {
+                (log, "moved", format!(" from {} to {}", NodeId(from), NodeId(to)))
+            }
+        };
+        let words = |name: &str| format!("{before} the log {name}{after}");
+        logs.audited(caller, (&log, words), logs.command(it)).await
     });
     let find = |guard: &Guard, caller, log: &String| {
         let may_read = guard.check_log(caller, log, Use::Read);
@@ -147,8 +165,10 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     });
     let recover =
         |guard: &Guard, caller, it: &Recover| guard.check_log(caller, &it.log, Use::Remove);
-    let service = on(service, parts, "recover", recover, async |parts, _, it: Recover| {
-        parts.logs().recover(&it.log, NodeId(it.from)).await
+    let service = on(service, parts, "recover", recover, async |parts, caller, it: Recover| {
+        let (logs, from) = (parts.logs(), NodeId(it.from));
+        let words = |name: &str| format!("recovered the log {name} from {from}");
+        logs.audited(caller, (&it.log, words), logs.recover(&it.log, from)).await
     });
     let following = parts.clone();
     service.server_stream("follow", move |context: CallContext, follow: Follow, mut pages| {
@@ -227,9 +247,17 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
                 else {
                     return Ok(());
                 };
+                let mut checked = Instant::now();
                 while let Some(Ok(frame)) = frames.next().await
                     && parts.store.is_current_run(context.peer, run)
                 {
+                    // A node that is removed meanwhile must not go on leading.
+                    if checked.elapsed() >= RECHECK {
+                        if parts.guard.check(context.peer, Intent::Store).is_err() {
+                            break;
+                        }
+                        checked = Instant::now();
+                    }
                     parts.store.deliver(context.peer, &frame);
                 }
                 Ok(())

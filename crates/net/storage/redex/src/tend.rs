@@ -19,6 +19,8 @@ use crate::{Logs, Manifest, StorageOptions};
 
 /// Time between two looks.
 const LOOK: Duration = Duration::from_secs(1);
+/// The same while logs move one after the other.
+const BUSY_LOOK: Duration = Duration::from_millis(100);
 /// Time that one look spends on telling the list where logs have moved.
 const TELL_TIME: Duration = Duration::from_secs(1);
 /// Time until the list is told again that did not answer, and between two searches for lost leaders.
@@ -55,7 +57,7 @@ impl Task for Maintainer {
         {
             tracing::debug!(target: "net::logs", %error, "cannot shorten the list of names");
         }
-        LOOK
+        if self.replication.is_busy() { BUSY_LOOK } else { LOOK }
     }
 }
 

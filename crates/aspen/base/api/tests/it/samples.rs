@@ -6,7 +6,7 @@ use aspen_api::cluster::{
     GetLeader, GetMembers, GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck,
     HealthReason, HealthResult, HealthStatus, InitCluster, KeyRevocation, LeaderResult,
     ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
-    PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveLearner, ReplicationProgress,
+    PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveMember, ReplicationProgress,
     RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList, TransferLeader,
     TriggerSnapshot,
 };
@@ -21,7 +21,9 @@ use aspen_api::lease::{
     LeaseGrant, LeaseGrantResult, LeaseInfo, LeaseKeepalive, LeaseKeepaliveResult, LeaseList,
     LeaseListResult, LeaseRevoke, LeaseRevokeResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
-use aspen_api::status::{GetStatus, StatusResult};
+use aspen_api::status::{
+    GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
+};
 use aspen_api::{
     EncodedReply, Key, KeyRange, LeaseId, Level, LogTime, MemberId, Number, Request, RequestFrame,
     RequestId, Response, Revision, SecretText,
@@ -186,12 +188,15 @@ fn member_samples() -> Vec<Sample> {
         Sample::of(GetClusterTicket {}, ticket),
         Sample::of(AddLearner { node_id, addr: addr.clone() }, state()),
         Sample::of(promote, state()),
-        Sample::of(ChangeMembership { members: vec![MemberId(1), node_id] }, state()),
+        Sample::of(
+            ChangeMembership { members: vec![MemberId(1), node_id], accepts_loss: false },
+            state(),
+        ),
         Sample::of(AddPeer { node_id, addr: addr.clone() }, Done {}),
         Sample::of(TransferLeader { target: Some(node_id) }, Done {}),
         Sample::of(TriggerSnapshot {}, SnapshotResult { snapshot_index: Some(300) }),
-        Sample::of(ExpungeNode { node_id }, state()),
-        Sample::of(RemoveLearner { node_id }, state()),
+        Sample::of(ExpungeNode { node_id, accepts_loss: false }, state()),
+        Sample::of(RemoveMember { node_id, accepts_loss: false }, state()),
         Sample::of(GetMembers { asker: Some(addr) }, members),
         Sample::of(
             ReadBackup { id: Some(Bytes::from_static(&[9; 32])), offset: 300 },
@@ -225,6 +230,12 @@ fn member_samples() -> Vec<Sample> {
             },
         ),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
+        Sample::of(
+            GetVerdict { has_names: true, without: vec![MemberId(3)], is_for_good: false },
+            StatusResult { json: "{}".into() },
+        ),
+        Sample::of(ListLost { after: Some("{}".into()) }, StatusResult { json: "{}".into() }),
+        Sample::of(GetHandover {}, HandoverResult { left: 1, bytes: 2 }),
     ]
 }
 

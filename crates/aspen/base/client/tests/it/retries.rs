@@ -139,7 +139,8 @@ async fn what_never_had_a_session_to_travel_on_is_not_left_open() {
     let client = Client::connect(&ticket(peers), options).unwrap();
     // Any member answers this, so that the first one is left while it is still being dialled.
     client.get_local(key("k")).await.unwrap();
-    let error = client.send(ExpungeNode { node_id: MemberId(3) }).await.unwrap_err();
+    let error =
+        client.send(ExpungeNode { node_id: MemberId(3), accepts_loss: false }).await.unwrap_err();
     assert_eq!(error.code, ErrorCode::Unsupported, "the answer of the one that was asked: {error}");
 }
 
@@ -338,7 +339,8 @@ async fn a_write_whose_answer_was_forgotten_is_not_applied_again_and_stays_open(
 async fn what_has_no_id_is_not_asked_again_once_it_is_left_open() {
     let members = Members::start(&[Mood::LeavesOpen, Mood::Leads]);
     let client = members.client(&[0, 1], LONG);
-    let error = client.send(ExpungeNode { node_id: MemberId(3) }).await.unwrap_err();
+    let error =
+        client.send(ExpungeNode { node_id: MemberId(3), accepts_loss: false }).await.unwrap_err();
     assert_eq!(error.code, ErrorCode::Timeout);
     assert_eq!((members.asked(0).len(), members.asked(1).len()), (1, 0));
 }
@@ -438,7 +440,7 @@ async fn reads_that_any_member_can_answer_learn_from_each_other_who_is_silent() 
 async fn a_change_of_the_members_that_was_left_open_is_not_said_to_be_refused() {
     let members = Members::start(&[Mood::Silent, Mood::Refuses(ErrorCode::NotFound)]);
     let client = members.client(&[0, 1], LONG);
-    let expunge = client.send(ExpungeNode { node_id: MemberId(3) });
+    let expunge = client.send(ExpungeNode { node_id: MemberId(3), accepts_loss: false });
     let loss = async {
         while members.asked(0).is_empty() {
             tokio::task::yield_now().await;

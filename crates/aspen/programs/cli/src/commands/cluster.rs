@@ -3,33 +3,30 @@
 mod args;
 mod backup;
 mod change;
-mod guard;
 mod health;
-mod members;
+pub(crate) mod members;
 mod one_node;
 mod rotation;
 mod status;
+mod verdict;
 
 use std::collections::BTreeSet;
 
 use aspen_api::cluster::{
-    AddLearner, AddPeer, ChangeMembership, ClusterMember, ExpungeNode, GetClusterTicket, GetHealth,
-    GetMetrics, GetRaftMetrics, InitCluster, PromoteLearner, RemoveLearner, TransferLeader,
+    AddPeer, GetClusterTicket, GetHealth, GetMetrics, GetRaftMetrics, InitCluster, TransferLeader,
     TriggerSnapshot,
 };
 use aspen_client::Client;
+use net_commands::Printer;
 use serde_json::json;
 
-pub(crate) use self::args::ClusterCommand;
-use self::change::{DryRun, is_member, votes};
+pub(crate) use self::args::{ClusterArguments, ClusterCommand};
+use self::change::Changer;
 use self::health::{health, metrics};
+use self::members::{find, known_members};
 use self::one_node::ask;
 use self::status::{changed, status};
 use crate::outcome::{Failure, Outcome};
-
-/// What `expunge` leaves to do.
-const KEY_STAYS: &str = "tokens that this node's key signs stay valid. If others may have its disk, find the key with \
-                         `aspen-cli token keys` and run `aspen-cli token revoke-key KEY`";
 
 /// Refuses what no cluster could carry out as it was meant.
 pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
@@ -41,22 +38,26 @@ pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
     }
 }
 
-pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {
+    let ClusterArguments { command, json, quiet, verbose } = arguments;
+    let (printer, is_verbose) = (&Printer::new(json).quiet(quiet), verbose > 0);
+    let changer = async || Changer::new(client, printer, is_verbose, json || quiet).await;
     match command {
-        ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?)),
+        ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),
         ClusterCommand::Status => {
-            let told = members::known_members(client).await?;
-            let mut outcome = status(&told);
-            let notes = outcome.note.into_iter().chain(members::unwell(client, &told).await);
-            let notes: Vec<_> = notes.collect();
-            outcome.note = (!notes.is_empty()).then(|| notes.join("\n"));
-            Ok(outcome)
+            let told = known_members(client).await?;
+            let outcome = status(&told, is_verbose);
+            let unwell = members::unwell(client, &told).await;
+            Ok(unwell.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
         }
-        ClusterCommand::Health { of } => {
-            let told = ask(client, of.node, GetHealth {}).await?;
-            let machine = members::machine(client, told.raft_node_id).await;
-            Ok(health(&told, machine.as_deref()))
+        ClusterCommand::Health { node: None, without } => {
+            verdict::health(client, &without, printer).await
         }
+        ClusterCommand::Health { node, .. } => {
+            let told = ask(client, node, GetHealth {}).await?;
+            Ok(health(&told, &known_members(client).await?.name(told.raft_node_id)))
+        }
+        ClusterCommand::Lost => verdict::lost(client, printer).await,
         ClusterCommand::Metrics { of } => {
             Ok(metrics(&ask(client, of.node, GetRaftMetrics {}).await?))
         }
@@ -73,59 +74,29 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<Outc
         ClusterCommand::RotateSecret { finish: true, force } => {
             rotation::finish(client, force).await
         }
-        ClusterCommand::AddLearner { node_id, addr } => {
-            let request = AddLearner { node_id, addr };
-            change::make(client, request, |nodes| is_member(nodes, node_id)).await
+        ClusterCommand::AddLearner { node_id, addr } => changer().await?.add(node_id, addr).await,
+        ClusterCommand::Promote { learner, replace_node, force } => {
+            changer().await?.promote(&learner, replace_node.as_deref(), force).await
         }
-        ClusterCommand::Promote { learner_id, replace_node, force } => {
-            let request = PromoteLearner { learner_id, replace_node, is_force: force };
-            let is_replaced =
-                |nodes: &[ClusterMember]| replace_node.is_none_or(|old| !votes(nodes, old));
-            let is_made = |nodes: &[ClusterMember]| votes(nodes, learner_id) && is_replaced(nodes);
-            change::make(client, request, is_made).await
+        ClusterCommand::ChangeMembership { members, options } => {
+            changer().await?.set_voters(&members, options).await
         }
-        ClusterCommand::ChangeMembership { members, force, plan } => {
-            if !force {
-                guard::voters(client, &members).await?;
-                let stays =
-                    |node: &ClusterMember| !node.is_voter || members.contains(&node.node_id);
-                guard::data(client, stays).await?;
-            }
-            if plan.dry_run {
-                return change::with_voters(client, &members).await;
-            }
-            let wanted = members.clone();
-            let is_made = |nodes: &[ClusterMember]| {
-                nodes.iter().all(|node| node.is_voter == wanted.contains(&node.node_id))
-            };
-            change::make(client, ChangeMembership { members }, is_made).await
+        ClusterCommand::Remove { member, options } => {
+            changer().await?.remove(&member, options).await
         }
-        ClusterCommand::RemoveLearner { node_id, plan: DryRun { dry_run: true } } => {
-            change::without(client, node_id).await
-        }
-        ClusterCommand::RemoveLearner { node_id, .. } => {
-            let is_made = |nodes: &[ClusterMember]| !is_member(nodes, node_id);
-            change::make(client, RemoveLearner { node_id }, is_made).await
-        }
-        ClusterCommand::Expunge { node_id, force, plan } => {
-            if !force {
-                guard::expunged(client, node_id).await?;
-                guard::data(client, |node| node.node_id != node_id).await?;
-            }
-            if plan.dry_run {
-                return change::without(client, node_id).await;
-            }
-            let is_made = |nodes: &[ClusterMember]| !is_member(nodes, node_id);
-            let mut outcome = change::make(client, ExpungeNode { node_id }, is_made).await?;
-            let notes: Vec<_> = outcome.note.take().into_iter().chain([KEY_STAYS.into()]).collect();
-            Ok(outcome.with_note(notes.join("\n")))
+        ClusterCommand::Expunge { member, options } => {
+            changer().await?.expunge(&member, options).await
         }
         ClusterCommand::UpdatePeer { node_id, addr, at } => {
+            let node_id = find(&known_members(client).await?, &node_id)?;
             ask(client, at.node, AddPeer { node_id, addr }).await?;
             Ok(Outcome::new(json!({ "status": "success", "node_id": node_id.0 }), "ok"))
         }
         ClusterCommand::TransferLeader { to } => {
-            client.send(TransferLeader { target: to }).await?;
+            let told = known_members(client).await?;
+            let target = to.map(|name| find(&told, &name)).transpose()?;
+            let sent = client.send(TransferLeader { target }).await;
+            sent.map_err(|error| members::explain(&told, error.into()))?;
             Ok(Outcome::new(json!({ "status": "success" }), "ok"))
         }
         ClusterCommand::Backup { file } => backup::run(client, &file).await,

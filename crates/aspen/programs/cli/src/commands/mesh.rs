@@ -12,8 +12,8 @@ pub(crate) mod words;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::ErrorCode;
 use aspen_api::cluster::{ClusterMember, GetMembers};
-use aspen_api::{ErrorCode, MemberId};
 use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
 use aspen_logs::{ClusterLogs, Intent, is_internal};
@@ -33,7 +33,11 @@ use net_redex::Gate;
 use serde_json::Value;
 
 use crate::commands::TokenSource;
+use crate::commands::cluster::members;
 use crate::outcome::{Exit, Failure, Outcome, Text};
+
+/// Time for the names of the members in an error.
+const NAMING_TIME: Duration = Duration::from_secs(1);
 
 /// Commands about what nodes store and run beside the cluster's keys.
 #[derive(Debug, Subcommand)]
@@ -89,6 +93,8 @@ pub(crate) struct Globals {
     #[arg(from_global)]
     quiet: bool,
     #[arg(from_global)]
+    verbose: u8,
+    #[arg(from_global)]
     timeout: Duration,
 }
 
@@ -107,9 +113,9 @@ pub(crate) struct Signed<C: Subcommand> {
 pub(crate) struct OfNode {
     #[command(flatten)]
     signed: Signed<AdminCommand>,
-    /// The node's number.
-    #[arg(long, global = true, value_name = "ID")]
-    node: Option<MemberId>,
+    /// The member.
+    #[arg(long, global = true, value_name = "MACHINE")]
+    node: Option<String>,
 }
 
 /// `audit`.
@@ -122,6 +128,25 @@ pub(crate) struct Audit {
 }
 
 pub(super) async fn run(
+    client: &Client,
+    token: &TokenSource,
+    command: MeshCommand,
+) -> Result<Outcome, Failure> {
+    let failure = match carry_out(client, token, command).await {
+        Err(failure) if has_node_id(&failure.message) => failure,
+        done => return done,
+    };
+    let told = tokio::time::timeout(NAMING_TIME, client.send(GetMembers { asker: None })).await;
+    let names =
+        told.ok().and_then(Result::ok).map(|told| members::names(&told)).unwrap_or_default();
+    Err(Failure { message: names.apply(&failure.message), ..failure })
+}
+
+fn has_node_id(text: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_hexdigit()).any(|word| word.len() == 16)
+}
+
+async fn carry_out(
     client: &Client,
     token: &TokenSource,
     command: MeshCommand,
@@ -220,7 +245,7 @@ impl<C: Subcommand> Shared<C> {
 }
 
 impl Globals {
-    /// The mesh through a member that lets the client in. Nodes are named by their numbers.
+    /// The mesh through a member that lets the client in. Nodes have the names of the members.
     async fn reach(
         &self,
         client: &Client,
@@ -229,14 +254,14 @@ impl Globals {
         let mut mesh = Mesh::new(client.node().clone(), gate, None);
         (mesh.timeout, mesh.work_time) = (self.timeout, Some(self.timeout));
         let told = client.send(GetMembers { asker: None }).await?;
-        let number = |member: &ClusterMember| member.node_id.0.to_string();
-        let id = |member: &ClusterMember| member.addr.entity_id.node_id().to_string();
-        let members = &told.state.nodes;
-        let names = members.iter().map(|member| (id(member), number(member))).collect();
-        let machine = |member| Some((id(member), told.machine(member.node_id)?.to_owned()));
-        let machines = members.iter().filter_map(machine).collect();
-        mesh.names = members.iter().map(|member| (number(member), member.addr.clone())).collect();
-        let printer = Printer::new(self.json).quiet(self.quiet);
-        Ok((mesh, printer.names(names).machines(machines)))
+        let words = |member: &ClusterMember| {
+            let number = member.node_id;
+            [number.to_string(), format!("node-{number}")].map(|word| (word, member.addr.clone()))
+        };
+        let name = |member: &ClusterMember| (told.name(member.node_id), member.addr.clone());
+        let all = &told.state.nodes;
+        mesh.names = all.iter().flat_map(words).chain(all.iter().map(name)).collect();
+        let printer = Printer::new(self.json).quiet(self.quiet).verbose(self.verbose > 0);
+        Ok((mesh, printer.names(members::names(&told))))
     }
 }

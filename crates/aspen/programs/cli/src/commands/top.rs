@@ -18,7 +18,7 @@ use crate::outcome::{Exit, Failure, Outcome, Text};
 /// Width of lines that go to a file or another program.
 const WIDTH: usize = 100;
 /// Time for a member to make a report; it waits for silent members meanwhile.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArguments {
@@ -106,7 +106,7 @@ async fn watch(
 
 /// The report in lines of `width` characters, if names are not longer.
 fn lines(status: &ClusterStatus, width: usize) -> Vec<String> {
-    let mut all = vec![status.summary.clone()];
+    let mut all = vec![format!("{}: {}", status.health, status.summary)];
     for reason in &status.reasons {
         all.extend(wrapped(reason, width));
     }
@@ -142,14 +142,12 @@ fn lines(status: &ClusterStatus, width: usize) -> Vec<String> {
 type Section = Option<(Table, Option<String>)>;
 
 fn members(status: &ClusterStatus) -> Section {
-    let mut table = Table::new(&[
-        "NODE", "MACHINE", "STATE", " UP FOR", "VERSION", " MEMORY", " REQ/S", " BEHIND",
-    ]);
+    let mut table =
+        Table::new(&["MACHINE", "STATE", " UP FOR", "VERSION", " MEMORY", " REQ/S", " BEHIND"]);
     for member in &status.members {
         let unknown = || "-".to_owned();
         table.row([
-            member.node_id.to_string(),
-            member.machine.clone().unwrap_or_else(unknown),
+            member.name.clone(),
             state(member),
             optional(member.uptime_seconds, age),
             member.version.clone().unwrap_or_else(unknown),
@@ -279,7 +277,7 @@ mod tests {
     fn status() -> ClusterStatus {
         let member = |node_id, is_up| MemberStatus {
             node_id,
-            machine: Some(format!("db-{}", node_id % 10)),
+            name: format!("db-{}", node_id % 10),
             role: "follower".into(),
             is_up,
             silent_seconds: (!is_up).then_some(75),
@@ -320,8 +318,8 @@ mod tests {
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
         for shown in [
             "! Node 1234567891 (db-1): node 1234567892 (db-2) does not answer. Start it again",
-            "1234567891  db-1     follower        2 h  0.1.0    45 MiB  1,234       0",
-            "1234567892  db-2     SILENT 75 s       -  0.1.0         -      -       0",
+            "db-1     follower        2 h  0.1.0    45 MiB  1,234       0",
+            "db-2     SILENT 75 s       -  0.1.0         -      -       0",
             "read     0.25 ms    -",
             "the first 1 of 30 locks",
             "mail       7        0          0     0",

@@ -60,7 +60,7 @@ impl DevCluster {
         }
         if count > 1 {
             let members = (1..=u64::from(count)).map(MemberId).collect();
-            let change = ChangeMembership { members };
+            let change = ChangeMembership { members, accepts_loss: false };
             cluster.client.send(change).await.map_err(DevError::request("change of voters"))?;
         }
         cluster.publish_ticket().await?;

@@ -16,8 +16,10 @@ mod work;
 use std::sync::{Arc, OnceLock};
 
 use aspen_api::service::{Family, Routes, Service, Tier};
-use aspen_api::status::{ClusterStatus, GetStatus, StatusResult};
-use aspen_api::{ApiError, ErrorCode, family};
+use aspen_api::status::{
+    GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
+};
+use aspen_api::{ApiError, ErrorCode, MemberId, family};
 use aspen_door::{Access, Credentials, Refusal, Web, WebServices};
 use axum::Router;
 use axum::extract::State;
@@ -25,12 +27,13 @@ use axum::http::{HeaderName, header};
 use axum::response::{Html, IntoResponse, Redirect};
 use axum::routing::get;
 use data_encoding::HEXLOWER;
+use net_health::{Handover, Question};
 
 use crate::identity::random;
-pub(crate) use poll::Cluster;
-use report::without_names;
+pub(crate) use poll::{Cluster, ClusterAccess};
+use report::{with_verdict, without_names};
 
-/// Answers [`GetStatus`], once the node has given it its cluster.
+/// Answers about the whole cluster, once the node has given it its cluster.
 #[derive(Default)]
 pub(crate) struct StatusService(OnceLock<Cluster>);
 
@@ -41,17 +44,52 @@ impl StatusService {
         let _ = self.0.set(cluster);
     }
 
-    async fn tell(&self, request: &GetStatus) -> Result<StatusResult, ApiError> {
+    fn cluster(&self) -> Result<&Cluster, ApiError> {
         let starting = || ApiError::new(ErrorCode::ServiceUnavailable, "the node is starting");
-        let status = self.0.get().ok_or_else(starting)?.poll().await;
-        let status = match request.has_names {
-            true => ClusterStatus::clone(&status),
-            false => without_names(ClusterStatus::clone(&status)),
-        };
-        let json = serde_json::to_string(&status);
-        let json = json.map_err(|e| ApiError::new(ErrorCode::InternalError, e.to_string()))?;
-        Ok(StatusResult { json })
+        self.0.get().ok_or_else(starting)
     }
+
+    async fn tell(&self, request: &GetStatus) -> Result<StatusResult, ApiError> {
+        let (status, verdict) = (*self.cluster()?.poll().await).clone();
+        answer(serde_json::to_string(&match request.has_names {
+            true => with_verdict(status, &verdict),
+            false => with_verdict(without_names(status), &verdict.without_names()),
+        }))
+    }
+
+    async fn judge(&self, request: GetVerdict) -> Result<StatusResult, ApiError> {
+        let (cluster, GetVerdict { has_names, without, is_for_good }) = (self.cluster()?, request);
+        let members = cluster.reach.node.members();
+        if members.is_removed {
+            let text = "this node was removed from the cluster. Take a new ticket from a member";
+            return Err(ApiError::new(ErrorCode::ServiceUnavailable, text));
+        }
+        let node = |id: &MemberId| {
+            let member = members.state.nodes.iter().find(|member| member.node_id == *id);
+            let missing =
+                || ApiError::new(ErrorCode::NotFound, format!("node {id} is not a member"));
+            member.map(|member| member.addr.entity_id.node_id().0).ok_or_else(missing)
+        };
+        let without = without.iter().map(node).collect::<Result<_, _>>()?;
+        let verdict = cluster.monitor.verdict(&Question { without, is_for_good }).await;
+        answer(serde_json::to_string(&if has_names { verdict } else { verdict.without_names() }))
+    }
+
+    async fn list_lost(&self, request: ListLost) -> Result<StatusResult, ApiError> {
+        let after = request.after.map(|cursor| serde_json::from_str(&cursor)).transpose();
+        let after = after.map_err(|_| aspen_api::invalid("invalid cursor"))?.unwrap_or_default();
+        answer(serde_json::to_string(&self.cluster()?.monitor.lost(after).await))
+    }
+
+    async fn handover(&self) -> Result<HandoverResult, ApiError> {
+        let Handover { left, bytes, .. } = self.cluster()?.monitor.handovers().await;
+        Ok(HandoverResult { left, bytes })
+    }
+}
+
+fn answer(json: serde_json::Result<String>) -> Result<StatusResult, ApiError> {
+    let json = json.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?;
+    Ok(StatusResult { json })
 }
 
 impl Service for StatusService {
@@ -62,6 +100,9 @@ impl Service for StatusService {
     fn routes(self: Arc<Self>) -> Routes {
         Routes::default()
             .on(&self, |s, _, request: GetStatus| async move { s.tell(&request).await })
+            .on(&self, |s, _, request: GetVerdict| async move { s.judge(request).await })
+            .on(&self, |s, _, request: ListLost| async move { s.list_lost(request).await })
+            .on(&self, |s, _, _: GetHandover| async move { s.handover().await })
     }
 }
 

@@ -71,7 +71,7 @@ fn health(status: &ClusterStatus) -> Markup {
                 @if let Some(id) = &status.cluster { " cluster " (text(id)) }
                 " · " a href="repos" { "Repositories" }
             }
-            h1 class=(text(&status.health)) { (text(&status.summary)) }
+            h1 class=(text(&status.health)) { (text(&status.health)) ": " (text(&status.summary)) }
             @if !status.reasons.is_empty() {
                 ul { @for reason in &status.reasons { li { (with_commands(reason)) } } }
             }
@@ -172,12 +172,8 @@ fn table<const N: usize>(
     }
 }
 
-/// The number of a member, and the name of its machine if that is known.
 fn name(member: &MemberStatus) -> Markup {
-    html! {
-        (member.node_id)
-        @if let Some(machine) = &member.machine { " (" (text(machine)) ")" }
-    }
+    text(&member.name)
 }
 
 fn member_row(member: &MemberStatus) -> [Markup; 7] {
@@ -346,8 +342,8 @@ mod tests {
         let shown = "&lt;/td&gt;&lt;script&gt;alert('1')&lt;/script&gt;&lt;img src=x \
                      onerror=&quot;a()&quot;&gt;&amp;amp;\\u{202e}";
         // A lock, its holder and note, a queue, a plugin and its version, a reason, the node's version, and its
-        // machine in the title, the headline, the reason, the table and the footer.
-        assert_eq!(page.matches(shown).count(), 13, "{page}");
+        // machine in the title, the headline, the table and the footer.
+        assert_eq!(page.matches(shown).count(), 12, "{page}");
         assert_eq!(page.matches("<script").count(), 1);
         assert!(!page.contains("<img") && !page.contains('\u{202e}'));
     }
@@ -377,7 +373,7 @@ mod tests {
         assert!(hidden.contains("admin token") && hidden.contains("1,000,000+"));
         assert_eq!(
             hidden.matches("secret-name").count(),
-            7,
+            6,
             "in the reason, and as machine and version alone"
         );
     }

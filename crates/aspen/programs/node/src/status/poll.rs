@@ -14,6 +14,8 @@ use aspen_api::{ApiError, ErrorCode, MemberId, Request, RequestFrame, RequestId,
 use aspen_cluster::ClusterNode;
 use aspen_coordination::{Survey, survey};
 use aspen_plugin_api::requests::GetPluginStates;
+use net_health::{Question, Verdict};
+use net_host::health::Monitor;
 use net_node::{CallOptions, MeshNode, ServiceName};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -37,23 +39,24 @@ const MAX_ASKED: usize = 100;
 
 /// The cluster as one of its nodes reaches it.
 #[derive(Clone)]
-struct ClusterAccess {
-    node: ClusterNode,
-    mesh: MeshNode,
+pub(crate) struct ClusterAccess {
+    pub(crate) node: ClusterNode,
+    pub(crate) mesh: MeshNode,
     /// The node's own services.
-    own: Services,
+    pub(crate) own: Services,
 }
 
 /// Collects the metrics and the health of all members.
 pub(crate) struct Cluster {
-    reach: ClusterAccess,
+    pub(super) reach: ClusterAccess,
+    pub(super) monitor: Monitor,
     last: Mutex<LastPoll>,
 }
 
 /// What the last look found.
 #[derive(Default)]
 struct LastPoll {
-    report: Option<(Instant, Arc<ClusterStatus>)>,
+    report: Option<(Instant, Arc<(ClusterStatus, Verdict)>)>,
     earlier: PollHistory,
     /// The samples that latencies count from next, and when these were taken.
     next_base: Option<(Instant, HashMap<MemberId, Sample>)>,
@@ -71,13 +74,12 @@ impl LastPoll {
 }
 
 impl Cluster {
-    /// The cluster of `node`, which reaches the others through `mesh`.
-    pub(crate) fn new(node: ClusterNode, mesh: MeshNode, own: Services) -> Self {
-        Self { reach: ClusterAccess { node, mesh, own }, last: Mutex::default() }
+    pub(crate) fn new(reach: ClusterAccess, monitor: Monitor) -> Self {
+        Self { reach, monitor, last: Mutex::default() }
     }
 
     /// How the cluster is now.
-    pub(super) async fn poll(&self) -> Arc<ClusterStatus> {
+    pub(super) async fn poll(&self) -> Arc<(ClusterStatus, Verdict)> {
         let mut last = self.last.lock().await;
         let known = last.report.as_ref();
         if let Some((_, report)) = known.filter(|(at, _)| at.elapsed() < FRESH) {
@@ -90,15 +92,17 @@ impl Cluster {
             (last.earlier.base, last.next_base) = (HashMap::new(), None);
             tokio::time::sleep(BETWEEN).await;
         }
-        let answers = self.reach.ask_all(&members).await;
+        let question = Question::default();
+        let (answers, verdict) =
+            tokio::join!(self.reach.ask_all(&members), self.monitor.verdict(&question));
         last.earlier.heard.retain(|id, _| members.iter().any(|member| member.node_id == *id));
         last.earlier.heard.extend(answers.iter().map(|(id, answer)| (*id, answer.sample.at)));
         let facts = self.reach.facts(members).await;
         let work =
             tokio::time::timeout(PATIENCE, work(&self.reach.own, self.reach.node.wall().0)).await;
         let look = Observation { facts: &facts, answers: &answers, earlier: &last.earlier };
-        let report =
-            Arc::new(ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() });
+        let status = ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() };
+        let report = Arc::new((status, verdict));
         last.keep(samples(answers));
         last.report = Some((Instant::now(), report.clone()));
         report
@@ -129,7 +133,7 @@ impl ClusterAccess {
         Ok(MemberReply { sample: Sample::read(&metrics.text, Instant::now()), health })
     }
 
-    async fn ask<R: Request>(
+    pub(crate) async fn ask<R: Request>(
         &self,
         member: &ClusterMember,
         request: R,
@@ -142,7 +146,9 @@ impl ClusterAccess {
         let frame = RequestFrame::of(&request, RequestId::NONE, None);
         let options = CallOptions { deadline: PATIENCE, ..CallOptions::default() };
         let peer = member.addr.entity_id.node_id();
-        let reply = self.mesh.call(peer, &service, frame, options).await;
+        let reply =
+            self.mesh.while_alive(peer, self.mesh.call(peer, &service, frame, options)).await;
+        let reply = reply.ok_or_else(|| failed("it does not answer".to_owned()))?;
         let reply = reply.map_err(|error| failed(error.to_string()))?;
         Response::<R::Reply>::decode(reply.body)?.result
     }

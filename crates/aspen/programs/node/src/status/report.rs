@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use aspen_api::LogTime;
 use aspen_api::MemberId;
-use aspen_api::cluster::{ClusterMember, HealthResult, HealthStatus, Machine};
+use aspen_api::cluster::{ClusterMember, HealthResult, Machine, member_name};
 use aspen_api::status::{
     ClusterStatus, Count, Latency, LockHolder, MemberStatus, PluginStatus, QueueStatus,
     ServiceStatus,
 };
 use aspen_coordination::{Counted, Survey};
 use aspen_plugin_api::requests::PluginStatus as Plugin;
+use net_health::{Status, Verdict};
 
 use super::buckets::Buckets;
 use super::sample::{Follower, Sample};
@@ -81,9 +82,9 @@ impl Observation<'_> {
         };
         ClusterStatus {
             cluster: facts.cluster.clone(),
-            health: self.health(&members).name().to_owned(),
+            health: Status::Unknown.name().to_owned(),
             summary: self.summary(&members),
-            reasons: self.reasons(),
+            reasons: Vec::new(),
             seen_by: facts.seen_by.0,
             leader: facts.leader.map(|leader| leader.0),
             member_count: facts.members.len(),
@@ -122,6 +123,7 @@ impl Observation<'_> {
         let rates = sample.zip(earlier.samples.get(&id)).map(|(now, then)| now.rates_since(then));
         MemberStatus {
             node_id: id.0,
+            name: self.name(id),
             machine: self.machine(id).map(str::to_owned),
             address: member.addr.addrs.first().map(ToString::to_string).unwrap_or_default(),
             role: match (leader == Some(id), member.is_voter) {
@@ -158,12 +160,8 @@ impl Observation<'_> {
         machine.map(|machine| &*machine.name)
     }
 
-    /// The number of a member, and the name of its machine if that is known.
     fn name(&self, id: MemberId) -> String {
-        match self.machine(id) {
-            Some(machine) => format!("{id} ({machine})"),
-            None => id.to_string(),
-        }
+        member_name(id, &self.facts.machines)
     }
 
     fn latencies(&self) -> Vec<Latency> {
@@ -179,50 +177,30 @@ impl Observation<'_> {
         Sample::LATENCIES.iter().enumerate().map(latency).collect()
     }
 
-    /// The leader's judgement, and that of this node if none leads; at best degraded if a member is not well.
-    fn health(&self, members: &[MemberStatus]) -> HealthStatus {
-        let Self { facts, answers, .. } = self;
-        let judge = facts.leader.and_then(|leader| answers.get(&leader));
-        let judge = judge.or_else(|| answers.get(&facts.seen_by));
-        let judged = judge.map_or(HealthStatus::Unhealthy, |answer| answer.health.status);
-        let is_well = |answer: &MemberReply| answer.health.status == HealthStatus::Healthy;
-        let are_well = members.iter().all(|member| member.is_up) && answers.values().all(is_well);
-        match judged {
-            HealthStatus::Healthy if !are_well => HealthStatus::Degraded,
-            judged => judged,
-        }
-    }
-
-    /// What members complain about, each with the member that says it, and what to do without a leader.
-    fn reasons(&self) -> Vec<String> {
-        let mut answers: Vec<_> = self.answers.iter().collect();
-        answers.sort_unstable_by_key(|(id, _)| **id);
-        let all = answers.into_iter().flat_map(|(id, answer)| {
-            let name = self.name(*id);
-            let reasons = answer.health.reasons.iter();
-            reasons.map(move |reason| format!("Node {name}: {}", reason.text))
-        });
-        let is_stuck = self.facts.cluster.is_some() && self.facts.leader.is_none();
-        let advice = "Start the members that do not answer. If most voters are lost for good, make a new cluster from \
-                      a remaining member: `aspen-node recover --help`";
-        all.take(MAX_REASONS).chain(is_stuck.then(|| advice.to_owned())).collect()
-    }
-
     /// One sentence.
     fn summary(&self, members: &[MemberStatus]) -> String {
         let facts = self.facts;
         if facts.cluster.is_none() {
-            return format!("Node {} belongs to no cluster yet", self.name(facts.seen_by));
+            return format!("{} belongs to no cluster yet", self.name(facts.seen_by));
         }
         let (up, all) = (members.iter().filter(|member| member.is_up).count(), members.len());
         let are = if up == 1 { "is" } else { "are" };
         let nodes = if all == 1 { "node" } else { "nodes" };
         match facts.leader.map(|leader| self.name(leader)) {
             Some(leader) if all == 1 => format!("The only node, {leader}, is up"),
-            Some(leader) => format!("{up} of {all} {nodes} {are} up, node {leader} leads"),
+            Some(leader) => format!("{up} of {all} {nodes} {are} up, {leader} leads"),
             None => format!("{up} of {all} {nodes} {are} up, but none leads"),
         }
     }
+}
+
+/// The same with the verdict, and what to do without a leader.
+pub(super) fn with_verdict(status: ClusterStatus, verdict: &Verdict) -> ClusterStatus {
+    let is_stuck = status.cluster.is_some() && status.leader.is_none();
+    let advice = "If most voters are lost for good, continue with a remaining member: `aspen-node recover --help`";
+    let reasons =
+        verdict.lines().into_iter().take(MAX_REASONS).chain(is_stuck.then(|| advice.to_owned()));
+    ClusterStatus { health: verdict.status.name().to_owned(), reasons: reasons.collect(), ..status }
 }
 
 /// The same for callers that may not see the names of locks, queues, services and plugins.
@@ -283,7 +261,7 @@ pub(super) mod tests {
 
     use std::time::Duration;
 
-    use aspen_api::cluster::HealthReason;
+    use aspen_api::cluster::{HealthReason, HealthStatus};
     use aspen_coordination::SurveyedQueue;
     use aspen_coordination::lock::Held;
     use aspen_coordination::queue::QueueStatusResult;
@@ -374,32 +352,21 @@ pub(super) mod tests {
         let facts = LocalState { survey, plugins, machines, ..facts(1, Some(1)) };
         let version = text.replace('\\', "\\\\").replace('"', "\\\"");
         let info = format!("aspen_node_info{{version=\"{version}\"}} 1");
-        report(&facts, [answer(1, &info, Some(text))])
+        ClusterStatus { reasons: vec![text.to_owned()], ..report(&facts, [answer(1, &info, None)]) }
     }
 
     #[test]
     fn one_sentence_says_who_is_up_and_who_leads() {
         let well = |id| answer(id, "", None);
-        for (facts, up, health, summary) in [
-            (facts(3, Some(2)), 3, "healthy", "3 of 3 nodes are up, node 2 leads"),
-            (facts(3, Some(1)), 2, "degraded", "2 of 3 nodes are up, node 1 leads"),
-            (facts(3, None), 1, "degraded", "1 of 3 nodes is up, but none leads"),
-            (facts(1, Some(1)), 1, "healthy", "The only node, 1, is up"),
-            (
-                LocalState { cluster: None, ..facts(1, None) },
-                1,
-                "healthy",
-                "Node 1 belongs to no cluster yet",
-            ),
+        for (facts, up, summary) in [
+            (facts(3, Some(2)), 3, "3 of 3 nodes are up, node-2 leads"),
+            (facts(3, Some(1)), 2, "2 of 3 nodes are up, node-1 leads"),
+            (facts(3, None), 1, "1 of 3 nodes is up, but none leads"),
+            (facts(1, Some(1)), 1, "The only node, node-1, is up"),
+            (LocalState { cluster: None, ..facts(1, None) }, 1, "node-1 belongs to no cluster yet"),
         ] {
-            let report = report(&facts, (1..=up).map(well));
-            assert_eq!((&*report.health, &*report.summary), (health, summary));
+            assert_eq!(report(&facts, (1..=up).map(well)).summary, summary);
         }
-        let complaint = report(&facts(3, Some(2)), [well(1), well(2), answer(3, "", Some("full"))]);
-        assert_eq!(
-            (&*complaint.health, &*complaint.reasons),
-            ("degraded", &["Node 3: full".to_owned()][..])
-        );
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` that only asks about the
 /// mesh is another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 16] = [
+const ANY_TOKEN: [(&str, &str); 17] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "the caller has shown the mesh secret, and must follow its changes"),
@@ -18,6 +18,7 @@ const ANY_TOKEN: [(&str, &str); 16] = [
     ("GetPluginStates", "whether plugins run, without their data"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),
     ("GetStatus", "only without the names of locks, queues and jobs"),
+    ("GetVerdict", "only without the names of logs, files and daemons"),
     ("LeaseList", "ids and times of leases, without their keys"),
     ("LeaseTimeToLive", "only without the keys of the lease"),
     ("ListAuthors", "public keys"),

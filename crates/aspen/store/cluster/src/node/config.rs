@@ -174,6 +174,8 @@ pub struct ClusterConfig {
     pub authorizer: Arc<dyn Authorizer>,
     /// What the machines of members are called.
     pub machine_of: MachineNames,
+    /// Decides about the changes of the members that clients ask for. Without one, all are made.
+    pub member_guard: Option<Arc<dyn crate::MemberGuard>>,
 }
 
 impl ClusterConfig {
@@ -209,6 +211,7 @@ impl ClusterConfig {
             clock: Arc::new(SystemClock::new()),
             authorizer: Arc::new(TrustMesh),
             machine_of: Arc::new(|_| None),
+            member_guard: None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aspen_api::cluster::{
-    ClusterMember, ClusterStateResult, Done, Machine, MembersResult, SnapshotResult,
+    ClusterMember, ClusterStateResult, Done, Machine, MembersResult, PromoteLearner, SnapshotResult,
 };
 use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
 use aspen_api::service::{BoxFuture, Caller, Confirmation, Guard, Origin, ShownToken};
@@ -209,14 +209,22 @@ impl ClusterNode {
     /// place, as far as it can find out.
     pub fn members(&self) -> MembersResult {
         let members = self.0.voter_probe.members(|| self.0.members.state());
-        let machine_of = &self.0.consensus.config.machine_of;
+        MembersResult { machines: self.machines(&members.state.nodes), ..members }
+    }
+
+    /// The machines of some members, as far as they are known.
+    pub fn machines(&self, members: &[ClusterMember]) -> Vec<Machine> {
         let machine = |member: &ClusterMember| {
-            let mut name = machine_of(member.addr.entity_id.node_id())?;
+            let mut name = (self.0.consensus.config.machine_of)(member.addr.entity_id.node_id())?;
             name.truncate(name.floor_char_boundary(MAX_MACHINE_NAME_BYTES));
             Some(Machine { node_id: member.node_id, name })
         };
-        let machines = members.state.nodes.iter().filter_map(machine).collect();
-        MembersResult { machines, ..members }
+        members.iter().filter_map(machine).collect()
+    }
+
+    /// The name of a member for people.
+    pub fn member_name(&self, id: MemberId) -> String {
+        aspen_api::cluster::member_name(id, &self.machines(&self.cluster_state().nodes))
     }
 
     /// Takes note of where a member says that it is.
@@ -258,10 +266,15 @@ impl ClusterNode {
         self.0.members.change_voters(members).await
     }
 
-    /// Removes a learner, which may be added again. `NOT_FOUND` if there is no such member, `CONFLICT` if it
-    /// votes.
-    pub async fn remove_learner(&self, id: MemberId) -> Changed {
-        self.0.members.remove_learner(id).await
+    /// Fails as [`Self::promote`] would, and changes nothing.
+    pub(crate) async fn check_promotion(&self, request: &PromoteLearner) -> Result<(), ApiError> {
+        let PromoteLearner { learner_id, replace_node, is_force } = *request;
+        self.0.members.promoted(learner_id, replace_node, is_force).await.map(drop)
+    }
+
+    /// Removes a member, which may be added again. `NOT_FOUND` if there is no such member.
+    pub async fn remove(&self, id: MemberId) -> Changed {
+        self.0.members.remove(id).await
     }
 
     /// Removes a member, voter or learner, dead or alive, and refuses its identity from now on.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::cluster::{
     AddLearner, AddPeer, ChangeMembership, Done, ExpungeNode, GetClusterState, GetClusterTicket,
-    GetMembers, InitCluster, ListTokenKeys, PromoteLearner, ReadBackup, RemoveLearner,
+    GetMembers, InitCluster, ListTokenKeys, PromoteLearner, ReadBackup, RemoveMember,
     RevokeTokenKey, TransferLeader, TriggerSnapshot,
 };
 use aspen_api::service::{Family, Origin, Routes, Service, Tier};
@@ -53,22 +53,17 @@ impl Service for MembersService {
                 &self,
                 |s, caller, _: GetClusterTicket| async move { s.0.ticket_text(caller.origin) },
             )
-            .on(&self, |s, caller, request: AddLearner| async move {
-                s.0.add_learner_for(&caller, request).await
-            })
-            .on(&self, |s, _, request: PromoteLearner| async move {
-                s.0.promote(request.learner_id, request.replace_node, request.is_force).await
-            })
-            .on(&self, |s, _, request: ChangeMembership| async move {
-                s.0.change_membership(&request.members).await
-            })
-            .on(&self, |s, _, request: RemoveLearner| async move {
-                s.0.remove_learner(request.node_id).await
-            })
+            .on(&self, |s, by, add: AddLearner| async move { s.0.add_guarded(&by, add).await })
             .on(
                 &self,
-                |s, _, request: ExpungeNode| async move { s.0.expunge(request.node_id).await },
+                |s, by, it: PromoteLearner| async move { s.0.promote_guarded(&by, it).await },
             )
+            .on(
+                &self,
+                |s, by, it: ChangeMembership| async move { s.0.change_guarded(&by, it).await },
+            )
+            .on(&self, |s, by, it: RemoveMember| async move { s.0.remove_guarded(&by, it).await })
+            .on(&self, |s, by, it: ExpungeNode| async move { s.0.expunge_guarded(&by, it).await })
             .on(&self, |s, _, request: AddPeer| async move {
                 ensure_one_member(&s.0, &request)?;
                 s.0.meet(&request.addr);

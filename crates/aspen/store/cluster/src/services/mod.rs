@@ -1,5 +1,6 @@
 //! The services of a node that see consensus itself: the node and its membership.
 
+mod guard;
 mod members;
 mod node;
 
@@ -10,6 +11,7 @@ use aspen_kv::{KvService, LeaseService, ReplicatedState};
 
 use crate::node::ClusterNode;
 
+pub use guard::{MemberGuard, Proposal};
 pub use members::MembersService;
 pub use node::NodeService;
 

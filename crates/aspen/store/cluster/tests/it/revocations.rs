@@ -77,7 +77,7 @@ async fn a_stolen_member_leaves_no_node_behind_that_it_has_added_or_is_adding() 
     };
     for n in 2..=4 {
         assert_eq!(ask(leader, 9, revoke.clone()).await, Err(ErrorCode::Conflict), "node {n}");
-        leader.remove_learner(MemberId(n)).await.unwrap();
+        leader.remove(MemberId(n)).await.unwrap();
     }
     assert_eq!(ask(leader, 9, revoke).await.unwrap().ended[0].count, 2, "the nodes 3 and 4");
     assert_eq!(late.await, Err(ErrorCode::Unauthorized));

@@ -21,6 +21,7 @@
 
 mod access;
 mod client;
+mod contents;
 mod error;
 mod hold;
 pub mod large;
@@ -32,6 +33,7 @@ pub use access::{
     Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, each_request,
 };
 pub use client::{ClusterBlobs, with_blobs};
+pub use contents::Contents;
 pub use error::BlobsError;
 pub use hold::{Hold, RowBlobs};
 pub use service::part;

@@ -1,9 +1,9 @@
 //! The part of a node that lets clients use its blobs, and releases blobs that no row needs any more.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::cluster::{Done, HealthReason};
+use aspen_api::cluster::Done;
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 use aspen_part::{Part, Site};
@@ -18,20 +18,16 @@ use crate::{Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights
 /// that lacks the key of its blobs answers late too.
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
-/// Tells the faults of the node's blobs, once it stores some.
-type Faults = Arc<OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>>;
-
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the
 /// node's blobs.
-pub fn part(site: &Site, clients: Clients, faults: Faults) -> Part {
-    let service = BlobService { site: site.clone(), clients, faults };
+pub fn part(site: &Site, clients: Clients) -> Part {
+    let service = BlobService { site: site.clone(), clients };
     Part::service(service).tables(&[&hold::HOLDS]).work(sweep::run(site.clone()))
 }
 
 struct BlobService {
     site: Site,
     clients: Clients,
-    faults: Faults,
 }
 
 impl Service for BlobService {
@@ -43,12 +39,6 @@ impl Service for BlobService {
         let site = Arc::new(self.site.clone());
         Routes::default().on(&self, open).on(&site, release).on(&site, hold)
     }
-
-    fn health_problems(&self) -> Vec<HealthReason> {
-        // Other members have copies, so the node stays ready.
-        let faults = self.faults.get().map(|faults| faults()).unwrap_or_default();
-        faults.into_iter().map(|text| HealthReason { prevents: None, text }).collect()
-    }
 }
 
 async fn open(
@@ -56,7 +46,7 @@ async fn open(
     caller: Caller,
     request: OpenBlobs,
 ) -> Result<Opened, ApiError> {
-    let BlobService { site, clients, .. } = &*service;
+    let BlobService { site, clients } = &*service;
     let is_full = |disk| site.room.for_files(disk).spare_bytes() < MAX_PIECE_BYTES as u64;
     if site.blob_key.as_ref().is_some_and(BlobKey::is_pending)
         || request.rights == Rights::Write && DiskUsage::of(&site.folder).is_ok_and(is_full)

@@ -33,14 +33,16 @@ pub(crate) const SUMMARIES: Table<RunId, RunSummary> =
         Column::date("started_ms", |_, run| run.started_ms),
         Column::date("finished_ms", |_, run| run.finished_ms),
     ]);
-pub(crate) const DETAILS: Table<RunId, Details> =
-    Table::new("run_details", "_ci:jobs/{}/{}").blobs(BLOB_NAME, blobs_of_run);
+pub(crate) const DETAILS: Table<RunId, Details> = Table::new("run_details", "_ci:jobs/{}/{}")
+    .blobs(BLOB_NAME, blobs_of_run)
+    .known_as("pipeline result");
 /// The pipeline files of unfinished runs.
 pub(crate) const ACTIVE: Table<RunId, Bytes> = Table::raw("active_runs", "_ci:active/{}/{}");
 /// By repository and `LEVEL/KEY/REF`.
 pub(crate) const CACHES: Table<(RepoId, String), SavedCache> =
     Table::<(RepoId, String), SavedCache>::new("run_caches", "_ci:cache/{}/{}")
         .blobs(BLOB_NAME, |cache| vec![cache.archive.blob.0])
+        .known_as("pipeline cache")
         .columns(&[
             Column::text("repo_id", |(id, _), _| id.to_string()),
             Column::text("key", |_, cache| cache.key.clone()),

@@ -117,7 +117,9 @@ impl Status {
             ErrorCode::InvalidRequest | ErrorCode::InvalidToken | ErrorCode::TooLarge => {
                 Self::new(Code::InvalidArgument, format!("etcdserver: {}", error.message))
             }
-            ErrorCode::Conflict => Self::new(Code::FailedPrecondition, error.message),
+            ErrorCode::Conflict | ErrorCode::HandingOver => {
+                Self::new(Code::FailedPrecondition, error.message)
+            }
             ErrorCode::Unsupported
             | ErrorCode::FeatureDisabled
             | ErrorCode::CapabilityUnavailable => Self::new(Code::Unimplemented, error.message),

@@ -33,15 +33,21 @@ pub const REPOS: Table<RepoName, RepoRow> =
             Column::date("created_ms", |_, row| Some(row.repo.created_ms)),
             Column::date("pushed_ms", |_, row| row.repo.pushed_ms),
         ])
+        .aliases(|name, RepoRow { repo, .. }| {
+            [repo.id, repo.content_id].map(|id| (id.to_string(), name.to_string())).into()
+        })
         .readers(Scope::Repos, |name, _| name.as_str());
 /// The ids of removed repositories and contents whose rows are not deleted yet.
 pub const REMOVED: Table<RepoId, RepoName> = Table::new("removed_repos", "forge:removed/{}");
 /// By sequence number. The objects of a pack may refer to objects of earlier packs.
-pub(crate) const PACKS: Table<(RepoId, Hex), PackRow> =
-    Table::new("packs", "forge:pack/{}/{}").blobs(BLOB_NAME, |pack: &PackRow| vec![pack.blob.0]);
+pub(crate) const PACKS: Table<(RepoId, Hex), PackRow> = Table::new("packs", "forge:pack/{}/{}")
+    .blobs(BLOB_NAME, |pack: &PackRow| vec![pack.blob.0])
+    .known_as("repository");
 /// By SHA-256.
 pub(crate) const LFS_OBJECTS: Table<(RepoId, String), Part> =
-    Table::new("lfs_objects", "forge:lfs/{}/{}").blobs(BLOB_NAME, |data: &Part| vec![data.hash.0]);
+    Table::new("lfs_objects", "forge:lfs/{}/{}")
+        .blobs(BLOB_NAME, |data: &Part| vec![data.hash.0])
+        .known_as("LFS store");
 pub(crate) const REFS: Table<(RepoId, String), RefRow> =
     Table::<(RepoId, String), RefRow>::new("refs", "forge:ref/{}/{}").columns(&[
         Column::text("content_id", |(id, _), _| id.to_string()),

@@ -17,6 +17,7 @@
 //! Invariant: a node that is no member and has no valid grant reads, changes and runs nothing.
 
 mod access;
+mod audit;
 mod client;
 pub mod limits;
 mod names;
@@ -24,7 +25,8 @@ mod options;
 mod service;
 
 pub use access::{Clients, Intent, OpenLogs, Opened, each_request, is_internal};
+pub use audit::{MEMBER_CHANGES, MemberChange};
 pub use client::ClusterLogs;
 pub use names::{ListId, NAMES, StoreNames, forget_names};
 pub use options::options;
-pub use service::{Faults, LogService};
+pub use service::LogService;

@@ -143,7 +143,10 @@ impl NameStore for StoreNames {
 
     fn update(&self, log: Listed) -> BoxFuture<'_, Result<(), LogsError>> {
         Box::pin(async move {
-            let newer = |known| if log.supersedes(&known) { log.clone() } else { known };
+            let newer = |mut known: Listed| {
+                known.update(log.clone());
+                known
+            };
             self.edit(&log.name, |known| known.map(newer)).await
         })
     }
@@ -179,7 +182,7 @@ mod tests {
 
     fn log(name: &str, id: &str) -> Listed {
         let (name, id) = (name.to_owned(), id.to_owned());
-        Listed { name, id, members: vec![1], epoch: [0; 3], manifest: None }
+        Listed { name, id, members: vec![1], epoch: [0; 3], manifest: None, wish: None }
     }
 
     #[tokio::test]

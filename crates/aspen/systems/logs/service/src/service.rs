@@ -1,22 +1,16 @@
 //! The part of a member that lets clients use logs and daemons.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use aspen_api::cluster::HealthReason;
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 
 use crate::{Clients, OpenLogs, Opened};
 
-/// Tells what is wrong with the logs of a member. Empty until the member stores some.
-pub type Faults = Arc<OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>>;
-
 /// Gives clients access to logs and daemons.
 pub struct LogService {
     /// The clients that it lets in.
     pub clients: Clients,
-    /// For the health of the member.
-    pub faults: Faults,
 }
 
 impl Service for LogService {
@@ -26,12 +20,6 @@ impl Service for LogService {
 
     fn routes(self: Arc<Self>) -> Routes {
         Routes::default().on(&Arc::new(self.clients.clone()), open)
-    }
-
-    fn health_problems(&self) -> Vec<HealthReason> {
-        // Other members have copies of the logs, so the node stays ready.
-        let faults = self.faults.get().map(|faults| faults()).unwrap_or_default();
-        faults.into_iter().map(|text| HealthReason { prevents: None, text }).collect()
     }
 }
 

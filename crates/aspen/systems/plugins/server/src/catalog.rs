@@ -22,6 +22,7 @@ pub(crate) const PREFIX: &str = "plugins/";
 pub(crate) const INSTALLED: Table<String, InstalledManifest> =
     Table::<String, InstalledManifest>::json("plugins", "plugins/handlers/{}")
         .blobs(MODULE_BLOB_NAME, module)
+        .known_as("plugin")
         .columns(&[
             Column::text("name", |name, _| name.clone()),
             Column::text("version", |_, row| row.manifest.version.clone()),

@@ -251,7 +251,12 @@ pub(crate) async fn send(
     let first = first.transpose().map_err(|error| match error {
         // All members have answered, so waiting does not help.
         BlobError::NotFound(_) | BlobError::Incomplete(_) | BlobError::Malformed(_) => {
-            s3_error!(InternalError, "the object's contents are lost: {error}")
+            // Clients would repeat a request that gets a 500 for a long time.
+            let code = S3ErrorCode::Custom("ContentsLost".into());
+            let mut lost =
+                S3Error::with_message(code, format!("the object's contents are lost: {error}"));
+            lost.set_status_code(hyper::StatusCode::GONE);
+            lost
         }
         error => s3_error!(ServiceUnavailable, "cannot read the object's contents now: {error}"),
     })?;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use aspen_api::kv::Compare;
 use data_encoding::BASE64URL_NOPAD;
 use hyper::header::HeaderValue;
-use net_blobs::Blobs;
+use net_blobs::{BlobHash, Blobs};
 use s3s::dto::{
     self, Checksum, CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag,
     GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ListObjectsInput,
@@ -24,6 +24,8 @@ use crate::transfers::Transfer;
 
 /// Names in one answer.
 const MAX_LISTED: i32 = 1_000;
+/// The ETag of an object whose contents are lost. It has the form of an MD5 sum, so that clients compare it.
+const LOST_ETAG: &str = "00000000000000000000000000000000";
 
 /// The properties that inputs of puts, copies and uploads have.
 macro_rules! properties {
@@ -210,9 +212,17 @@ pub(crate) async fn get(
     Ok(if shows_checksum { with_checksum!(output, &object) } else { output })
 }
 
-pub(crate) async fn head(catalog: &Catalog, input: HeadObjectInput) -> S3Result<HeadObjectOutput> {
+pub(crate) async fn head(
+    catalog: &Catalog,
+    blobs: &Blobs,
+    input: HeadObjectInput,
+) -> S3Result<HeadObjectOutput> {
     check_part(input.part_number)?;
     let (object, _) = catalog.object(&input.bucket, &input.key).await?;
+    if !lost(blobs, &[object.data.hash]).await?.is_empty() {
+        // A client that asks before it uploads then sends the object again.
+        return Err(s3_error!(NoSuchKey, "the object's contents are lost"));
+    }
     let conditions = ReadConditions {
         if_match: input.if_match,
         if_none_match: input.if_none_match,
@@ -296,20 +306,34 @@ fn limit(asked: Option<i32>) -> S3Result<i32> {
     }
 }
 
-fn contents(page: &Page<ObjectRow>, encoding: &Encoding) -> Vec<Object> {
+async fn lost(blobs: &Blobs, all: &[BlobHash]) -> S3Result<Vec<BlobHash>> {
+    let unsure = |error| s3_error!(ServiceUnavailable, "cannot check the contents now: {error}");
+    blobs.lost(all).await.map_err(unsure)
+}
+
+/// The objects of a page. An object without contents stays in the list, or a client that mirrors the bucket
+/// would delete the last copy. It gets an ETag that no file has.
+async fn contents(
+    blobs: &Blobs,
+    page: &Page<ObjectRow>,
+    encoding: &Encoding,
+) -> S3Result<Vec<Object>> {
+    let hashes: Vec<BlobHash> = page.rows.iter().map(|row| row.value.data.hash).collect();
+    let lost = lost(blobs, &hashes).await?;
     let objects = page.rows.iter().map(|row| Object {
         key: Some(encoding.name(name_of(&row.key))),
         size: Some(row.value.data.bytes as i64),
-        e_tag: etag(&row.value.etag),
+        e_tag: etag(if lost.contains(&row.value.data.hash) { LOST_ETAG } else { &row.value.etag }),
         last_modified: Some(time(row.value.modified_ms)),
         storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
         ..Default::default()
     });
-    objects.collect()
+    Ok(objects.collect())
 }
 
 pub(crate) async fn list_v2(
     catalog: &Catalog,
+    blobs: &Blobs,
     input: ListObjectsV2Input,
 ) -> S3Result<ListObjectsV2Output> {
     catalog.ensure_bucket(&input.bucket).await?;
@@ -331,7 +355,7 @@ pub(crate) async fn list_v2(
     let encoding = Encoding::new(input.encoding_type.as_ref());
     Ok(ListObjectsV2Output {
         key_count: Some((page.rows.len() + page.shared.len()) as i32),
-        contents: Some(contents(&page, &encoding)),
+        contents: Some(contents(blobs, &page, &encoding).await?),
         common_prefixes: Some(encoding.shared(&page.shared)),
         is_truncated: Some(page.next.is_some()),
         next_continuation_token: page.next.map(|next| BASE64URL_NOPAD.encode(next.as_bytes())),
@@ -348,6 +372,7 @@ pub(crate) async fn list_v2(
 
 pub(crate) async fn list(
     catalog: &Catalog,
+    blobs: &Blobs,
     input: ListObjectsInput,
 ) -> S3Result<ListObjectsOutput> {
     catalog.ensure_bucket(&input.bucket).await?;
@@ -362,7 +387,7 @@ pub(crate) async fn list(
     let page = catalog.list(OBJECTS, &query).await?;
     let encoding = Encoding::new(input.encoding_type.as_ref());
     Ok(ListObjectsOutput {
-        contents: Some(contents(&page, &encoding)),
+        contents: Some(contents(blobs, &page, &encoding).await?),
         common_prefixes: Some(encoding.shared(&page.shared)),
         is_truncated: Some(page.next.is_some()),
         next_marker: page.next.map(|next| encoding.name(&next)),

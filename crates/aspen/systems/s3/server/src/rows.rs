@@ -20,6 +20,7 @@ pub(crate) const BUCKETS: Table<String, BucketRow> =
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
     Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
+        .known_as("object")
         .columns(&[
             Column::text("bucket", |(bucket, _), _| bucket.clone()),
             Column::text("key", |(_, key), _| key.clone()),

@@ -166,7 +166,7 @@ impl S3 for Objects {
     }
 
     async fn head_object(&self, request: Request<HeadObjectInput>) -> S3Reply<HeadObjectOutput> {
-        answer(objects::head(&self.catalog, request.input).await?)
+        answer(objects::head(&self.catalog, self.gate.own(), request.input).await?)
     }
 
     async fn get_object_tagging(
@@ -224,14 +224,14 @@ impl S3 for Objects {
     }
 
     async fn list_objects(&self, request: Request<ListObjectsInput>) -> S3Reply<ListObjectsOutput> {
-        answer(objects::list(&self.catalog, request.input).await?)
+        answer(objects::list(&self.catalog, self.gate.own(), request.input).await?)
     }
 
     async fn list_objects_v2(
         &self,
         request: Request<ListObjectsV2Input>,
     ) -> S3Reply<ListObjectsV2Output> {
-        answer(objects::list_v2(&self.catalog, request.input).await?)
+        answer(objects::list_v2(&self.catalog, self.gate.own(), request.input).await?)
     }
 
     async fn create_multipart_upload(

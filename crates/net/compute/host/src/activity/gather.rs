@@ -128,7 +128,7 @@ impl Gather {
         });
         nodes.extend(others.take(MAX_SHOWN_NODES));
         fit(&mut nodes);
-        Overview { asked: own.0, nodes, more_nodes }
+        Overview { asked: own.0, nodes, more_nodes, ..Overview::default() }
     }
 }
 

@@ -11,8 +11,6 @@ pub const MAX_SHOWN_NODES: usize = 1_024;
 pub const MAX_SHOWN_ACTIONS: usize = 32;
 /// Actions in an answer about the whole mesh; about 200 bytes each.
 pub const MAX_MESH_ACTIONS: usize = 1_024;
-/// Faults that a node tells.
-pub const MAX_SHOWN_FAULTS: usize = 8;
 /// Inputs of a daemon that are told.
 pub const MAX_SHOWN_INPUTS: usize = 4;
 /// Bytes of a text.
@@ -28,4 +26,4 @@ pub const LOOK_TIME: Duration = Duration::from_millis(1_000);
 /// Time for which a question about the mesh waits for slow nodes. Their answers are in the next one.
 pub const GATHER_TIME: Duration = Duration::from_millis(400);
 /// Time for the answer to that question.
-pub const OVERVIEW_TIME: Duration = Duration::from_secs(5);
+pub const OVERVIEW_TIME: Duration = Duration::from_secs(8);

@@ -50,12 +50,10 @@ pub(super) async fn run(
     let may_be_lost = |usage: &Usage| usage.damaged_blobs > 0 || usage.policies != 0;
     let is_doubtful = usages.values().flatten().any(may_be_lost);
     let mut damaged = if is_doubtful { blobs.list().await?.0 } else { Vec::new() };
-    damaged.retain(|blob| !blob.damaged.is_empty() || !blob.is_readable_from(|_| true));
+    damaged.retain(|blob| !blob.damaged.is_empty() || !blob.is_readable());
     // A silent node may have a sound copy.
-    let lost: Vec<_> = damaged
-        .iter()
-        .filter(|blob| !blob.is_readable_from(|_| true) && faults.is_empty())
-        .collect();
+    let lost: Vec<_> =
+        damaged.iter().filter(|blob| !blob.is_readable() && faults.is_empty()).collect();
     let row = |(node, usage): (&NodeId, &Result<Usage, BlobError>)| match (faults.get(node), usage)
     {
         (Some(error), _) | (None, Err(error)) => fault(*node, error),

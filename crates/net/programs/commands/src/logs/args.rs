@@ -68,6 +68,36 @@ Examples:
         #[arg(long)]
         wait: bool,
     },
+    /// Change the number of replicas of a log
+    #[command(after_help = "\
+Examples:
+  net-mesh log set orders --replicas 5
+
+Returns once the log has them. After Ctrl-C the nodes continue.")]
+    Set {
+        /// Name of the log
+        log: String,
+        /// Nodes that keep the log, 1 to 16
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
+        replicas: u8,
+    },
+    /// Move one replica of a log to another node
+    #[command(after_help = "\
+Examples:
+  net-mesh log move orders --from db-1 --to db-4
+
+Returns once the replica has moved. After Ctrl-C the nodes continue. The log then stays on its nodes
+unless one fails; \"log set\" lets the nodes choose again.")]
+    Move {
+        /// Name of the log
+        log: String,
+        /// The node that gives its replica up
+        #[arg(long, value_name = "NODE")]
+        from: String,
+        /// The node that gets it
+        #[arg(long, value_name = "NODE")]
+        to: String,
+    },
     /// Drop old events
     #[command(after_help = "\
 Examples:

@@ -40,7 +40,7 @@ fn summary(model: &Model) -> Vec<(String, Tone)> {
     }
     parts.push(match model.failures.len() {
         0 => ("no failures".to_owned(), Tone::Good),
-        failures => (count(failures, "failure"), Tone::Bad),
+        failures => (format!("{}: {}", model.status, count(failures, "failure")), Tone::Bad),
     });
     let away = mesh.nodes.iter().filter(|node| node.state.is_bad()).count();
     let nodes = count(mesh.nodes.len() + mesh.more[0] as usize, "node");

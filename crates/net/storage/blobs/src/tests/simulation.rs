@@ -72,9 +72,20 @@ impl World {
         let is_on =
             |holder: &&Holder| self.topology.nodes[&holder.node].standing != Standing::Closed;
         let (holders, off): (Vec<Holder>, _) = all.iter().partition(is_on);
-        let (layout, _) = Layout::of(record, &holders, (&self.policies, &self.topology), 1);
+        let (layout, _) = Layout::of((record, 3), &holders, (&self.policies, &self.topology), 1);
         let Record { hash, bytes, .. } = *record;
-        (Placed { hash, bytes, wanted: 3, layout, holders, excluded: Vec::new() }, off)
+        (
+            Placed {
+                hash,
+                bytes,
+                wanted: 3,
+                layout,
+                holders,
+                leaving: Vec::new(),
+                excluded: Vec::new(),
+            },
+            off,
+        )
     }
 
     fn survey(&mut self) {

@@ -65,7 +65,8 @@ impl Logs {
                 return Err(LogsError::Exists { name });
             }
         }
-        let best = self.best_of(&name, &nodes, settings.replicas.max(USUAL_REPLICAS) + ASKED);
+        let usual = self.usual_replicas();
+        let best = self.best_of(&name, &nodes, settings.replicas.max(usual) + ASKED);
         let nodes = self.without_dead(best, settings.replicas).await;
         let wanted = if settings.replicas == 0 { USUAL_REPLICAS } else { 0 };
         if settings.replicas == 0 {
@@ -74,7 +75,8 @@ impl Logs {
             // Of two replicas, both are needed; a third one helps even if it ends soon.
             settings.replicas = match nodes.iter().filter(stays).count() {
                 0 | 2 => nodes.len().min(USUAL_REPLICAS),
-                count => count.min(USUAL_REPLICAS),
+                // An even number survives no more failures than the odd one below it.
+                count => (count.min(usual) - 1) | 1,
             };
             settings.check()?;
         }
@@ -117,7 +119,7 @@ impl Logs {
     /// The nodes for a new log with so many replicas, the best first. Dead nodes stay in the directory for a
     /// minute. They are left out only if the log could not begin with them.
     async fn without_dead(&self, nodes: Vec<NodeId>, replicas: usize) -> Vec<NodeId> {
-        let count = if replicas == 0 { USUAL_REPLICAS } else { replicas }.min(nodes.len());
+        let count = if replicas == 0 { self.usual_replicas() } else { replicas }.min(nodes.len());
         let mut alive = self.alive(&nodes[..count]).await;
         if 2 * alive.len() > count {
             return nodes;

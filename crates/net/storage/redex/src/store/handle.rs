@@ -365,7 +365,7 @@ impl ReplicaHandle {
 
     /// What is wrong with the log.
     pub(crate) fn fault(&self) -> Option<String> {
-        let no_leader = || "no replica leads it: too few of its nodes can be reached".to_owned();
+        let no_leader = || crate::dataset::NO_LEADER.to_owned();
         let damage = || self.damage().map(|(_, fault)| fault);
         let View { fault, share_fault, is_stranded, manifest, .. } = self.view.borrow().clone();
         let stranded = || is_stranded.then(|| stranded(&manifest.name));
@@ -376,6 +376,11 @@ impl ReplicaHandle {
     /// The first entry that was found damaged since the log was opened, and what is wrong.
     pub(crate) fn damage(&self) -> Option<(u64, String)> {
         self.log.damage()
+    }
+
+    /// Bytes of its files.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.log.file_bytes()
     }
 
     /// What this replica does.

@@ -6,23 +6,36 @@ use aspen_api::MemberId;
 use clap::{Args, Subcommand};
 use net_types::PeerAddr;
 
-use super::change::DryRun;
+use super::change::LeaveOptions;
 use crate::values::parse_addr;
 
 /// Chooses the member to ask.
 #[derive(Debug, Args)]
 pub(crate) struct AnyNode {
     /// Ask this member [default: the first that answers]
-    #[arg(long, value_name = "ID")]
-    pub(crate) node: Option<MemberId>,
+    #[arg(long, value_name = "MACHINE")]
+    pub(crate) node: Option<String>,
 }
 
 /// Chooses the member that runs the operation.
 #[derive(Debug, Args)]
 pub(crate) struct FirstNode {
     /// Use this member [default: the first one in the ticket]
-    #[arg(long, value_name = "ID")]
-    pub(crate) node: Option<MemberId>,
+    #[arg(long, value_name = "MACHINE")]
+    pub(crate) node: Option<String>,
+}
+
+/// `cluster`, with the global options that it needs.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArguments {
+    #[command(subcommand)]
+    pub(crate) command: ClusterCommand,
+    #[arg(from_global)]
+    pub(super) json: bool,
+    #[arg(from_global)]
+    pub(super) quiet: bool,
+    #[arg(from_global)]
+    pub(super) verbose: u8,
 }
 
 #[derive(Debug, Subcommand)]
@@ -42,17 +55,27 @@ Examples:
     /// List the members and their roles.
     #[command(after_help = "Example:\n  aspen-cli --json cluster status")]
     Status,
-    /// Check if a node serves reads and writes. Exit code 1 if it serves no writes.
+    /// Check all members and all data. Exit code 0 only if nothing is wrong.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster health
-  aspen-cli cluster health --node 2")]
+  aspen-cli cluster health                   each fault, with the command that fixes it
+  aspen-cli cluster health --without db-2    may I stop this machine now?
+  aspen-cli cluster health --node db-2       does this one member serve writes?")]
     Health {
-        #[command(flatten)]
-        of: AnyNode,
+        /// List only what would stop or be at risk without this member. May be repeated
+        #[arg(long, value_name = "MACHINE")]
+        without: Vec<String>,
+        /// Check only whether this member serves reads and writes
+        #[arg(long, value_name = "MACHINE", conflicts_with = "without")]
+        node: Option<String>,
     },
+    /// List the objects, repositories, values and logs that have no good copy. Exit code 1 if there are any.
+    #[command(
+        after_help = "Examples:\n  aspen-cli cluster lost\n  aspen-cli --json cluster lost | jq -r '.lost[].name'"
+    )]
+    Lost,
     /// Show the Raft state of a node.
-    #[command(after_help = "Example:\n  aspen-cli cluster metrics --node 2")]
+    #[command(after_help = "Example:\n  aspen-cli cluster metrics --node db-2")]
     Metrics {
         #[command(flatten)]
         of: AnyNode,
@@ -100,65 +123,65 @@ Examples:
     /// Make a learner a voter.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster promote 2
-  aspen-cli cluster promote 4 --replace-node 2    4 votes instead of 2")]
+  aspen-cli cluster promote db-2
+  aspen-cli cluster promote db-4 --replace-node db-2    db-2 hands over its data, and db-4 votes instead")]
     Promote {
-        /// The learner's number.
-        learner_id: MemberId,
-        /// Remove this voter in the same step.
-        #[arg(long)]
-        replace_node: Option<MemberId>,
-        /// Skip the checks: the learner has caught up, and the last change was five minutes ago.
+        /// The learner.
+        #[arg(value_name = "MACHINE")]
+        learner: String,
+        /// Remove this voter in the same step, once it has handed over its data.
+        #[arg(long, value_name = "MACHINE")]
+        replace_node: Option<String>,
+        /// Skip two checks: the learner has caught up, and the last change was five minutes ago.
         #[arg(long)]
         force: bool,
     },
-    /// Set the voters. Voters that are not listed leave the cluster.
-    #[command(after_help = "\
-Examples:
-  aspen-cli cluster change-membership 1 2 3
-  aspen-cli cluster change-membership 1 --force    also with fewer than three voters")]
+    /// Set the voters. Voters that are not listed hand over their data, and leave the cluster.
+    #[command(after_help = "Example:\n  aspen-cli cluster change-membership db-1 db-2 db-3")]
     ChangeMembership {
-        /// The numbers of all new voters.
-        #[arg(required = true, num_args = 1..=100, value_name = "ID")]
-        members: Vec<MemberId>,
-        /// Allow fewer than three voters, or too few that answer.
-        #[arg(long)]
-        force: bool,
+        /// All new voters.
+        #[arg(required = true, num_args = 1..=100, value_name = "MACHINE")]
+        members: Vec<String>,
         #[command(flatten)]
-        plan: DryRun,
+        options: LeaveOptions,
     },
-    /// Remove a learner. It can be added again.
-    #[command(after_help = "Example:\n  aspen-cli cluster remove-learner 4")]
-    RemoveLearner {
-        /// The learner's number.
-        node_id: MemberId,
-        #[command(flatten)]
-        plan: DryRun,
-    },
-    /// Remove a dead member for good. Its identity can never return.
+    /// Remove a member. It hands over its data first, and may be switched off when the command returns.
     #[command(after_help = "\
 Examples:
-  aspen-cli cluster expunge 3
-  aspen-cli cluster expunge 3 --force    also if it lives
+  aspen-cli cluster remove db-2
+  aspen-cli cluster remove db-2 --force    at once; lists what would be lost, and asks
+
+A member that is lost for good is removed at once if the others have its data. After Ctrl-C the member stays,
+and takes new work again within a minute.")]
+    Remove {
+        /// The member.
+        #[arg(value_name = "MACHINE")]
+        member: String,
+        #[command(flatten)]
+        options: LeaveOptions,
+    },
+    /// Remove a member as `remove` does, or name a former one by its number. Its identity can never return.
+    #[command(after_help = "\
+Examples:
+  aspen-cli cluster expunge db-3
+  aspen-cli cluster expunge db-3 --force    also if it answers, and without a handover
 
 Its tokens stay valid. If the machine was stolen, also run `aspen-cli token revoke-key`.")]
     Expunge {
-        /// The member's number.
-        node_id: MemberId,
-        /// Remove it even if it answers.
-        #[arg(long)]
-        force: bool,
+        /// The member.
+        #[arg(value_name = "MACHINE")]
+        member: String,
         #[command(flatten)]
-        plan: DryRun,
+        options: LeaveOptions,
     },
     /// Tell one node the new address of another node.
     #[command(after_help = "\
 Example:
-  aspen-cli cluster update-peer --node-id 2 --addr <64 hex>@10.0.0.2:7000 --node 3")]
+  aspen-cli cluster update-peer --node-id db-2 --addr <64 hex>@10.0.0.2:7000 --node db-3")]
     UpdatePeer {
-        /// The number of the node that moved.
-        #[arg(long)]
-        node_id: MemberId,
+        /// The member that moved.
+        #[arg(long, value_name = "MACHINE")]
+        node_id: String,
         /// The node's identity and addresses.
         #[arg(long, value_parser = parse_addr)]
         addr: PeerAddr,
@@ -166,14 +189,14 @@ Example:
         at: FirstNode,
     },
     /// Hand over leadership to another voter.
-    #[command(after_help = "Example:\n  aspen-cli cluster transfer-leader --to 3")]
+    #[command(after_help = "Example:\n  aspen-cli cluster transfer-leader --to db-3")]
     TransferLeader {
         /// The new leader [default: the leader chooses]
-        #[arg(long)]
-        to: Option<MemberId>,
+        #[arg(long, value_name = "MACHINE")]
+        to: Option<String>,
     },
     /// Create a snapshot on one node and shorten its log.
-    #[command(after_help = "Example:\n  aspen-cli cluster snapshot --node 2")]
+    #[command(after_help = "Example:\n  aspen-cli cluster snapshot --node db-2")]
     Snapshot {
         #[command(flatten)]
         of: FirstNode,

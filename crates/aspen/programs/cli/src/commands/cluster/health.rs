@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::outcome::Outcome;
 
-pub(super) fn health(health: &HealthResult, machine: Option<&str>) -> Outcome {
+pub(super) fn health(health: &HealthResult, machine: &str) -> Outcome {
     let status = health.status.name();
     let json = json!({
         "status": status,
@@ -28,9 +28,8 @@ pub(super) fn health(health: &HealthResult, machine: Option<&str>) -> Outcome {
         (true, 1) => "is a cluster of one node".to_owned(),
         (true, count) => format!("is in a cluster of {count} nodes"),
     };
-    let (number, uptime) = (health.raft_node_id, health.uptime_seconds);
-    let machine = machine.map(|machine| format!(" ({machine})")).unwrap_or_default();
-    let mut text = format!("node {number}{machine} is {status}, {place}, and runs for {uptime} s");
+    let uptime = health.uptime_seconds;
+    let mut text = format!("{machine} is {status}, {place}, and runs for {uptime} s");
     for health_check in HealthCheck::ALL {
         let is_able = if health.can(*health_check) { "yes" } else { "no" };
         text.push_str(&format!("\n{}\t{is_able}", health_check.name()));
@@ -111,18 +110,18 @@ mod tests {
             membership_node_count: 3,
             reasons: vec![reason(Some(HealthCheck::Readable))],
         };
-        assert_eq!(health(&result, Some("db")).exit, Exit::Failed);
-        let text = "node 1 (db) is unhealthy, is in a cluster of 3 nodes, and runs for 9 s\n\
+        assert_eq!(health(&result, "db").exit, Exit::Failed);
+        let text = "db is unhealthy, is in a cluster of 3 nodes, and runs for 9 s\n\
                     alive\tyes\nreadable\tno\nwritable\tno\n  not readable: why";
-        assert_eq!(health(&result, Some("db")).text, Text::Lines(text.to_owned()));
+        assert_eq!(health(&result, "db").text, Text::Lines(text.to_owned()));
         assert_eq!(
-            health(&result, Some("db")).json["reasons"],
+            health(&result, "db").json["reasons"],
             json!([{ "prevents": "readable", "text": "why" }])
         );
         result.reasons = vec![reason(Some(HealthCheck::Writable))];
-        assert_eq!(health(&result, Some("db")).exit, Exit::Failed, "reads are served");
+        assert_eq!(health(&result, "db").exit, Exit::Failed, "reads are served");
         (result.status, result.reasons) = (HealthStatus::Degraded, vec![reason(None)]);
-        let outcome = health(&result, Some("db"));
+        let outcome = health(&result, "db");
         assert_eq!(outcome.exit, Exit::Done);
         assert_eq!(outcome.json["status"], "degraded");
         assert_eq!(outcome.json["membership_node_count"], 3);

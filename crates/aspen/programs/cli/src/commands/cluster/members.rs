@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use aspen_api::MemberId;
-use aspen_api::cluster::{GetHealth, GetMembers, MembersResult};
+use aspen_api::cluster::{ClusterMember, GetHealth, GetMembers, MembersResult};
 use aspen_client::Client;
+use net_health::Names;
 
 use crate::outcome::Failure;
 
@@ -14,7 +15,7 @@ pub(super) const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
 /// The members as the leader knows them, or as another member does if the leader does not answer: only
 /// the leader hears what every member understands. `is_removed` is that of the node that was asked
 /// first.
-pub(super) async fn known_members(client: &Client) -> Result<MembersResult, Failure> {
+pub(crate) async fn known_members(client: &Client) -> Result<MembersResult, Failure> {
     let told = client.send(GetMembers { asker: None }).await?;
     let leader = told.state.nodes.iter().find(|node| node.is_leader);
     let Some(leader) = leader.filter(|leader| leader.node_id != told.told_by) else {
@@ -27,26 +28,73 @@ pub(super) async fn known_members(client: &Client) -> Result<MembersResult, Fail
     }
 }
 
-/// What the machine of a node is called, if a member can tell that soon.
-pub(super) async fn machine(client: &Client, node: MemberId) -> Option<String> {
-    let asked = client.send(GetMembers { asker: None });
-    let told = tokio::time::timeout(Duration::from_secs(1), asked).await.ok()?.ok()?;
-    told.machine(node).map(str::to_owned)
+/// The number of the member with a name. A number stands for itself, since it may be that of a former member.
+pub(crate) fn find(told: &MembersResult, name: &str) -> Result<MemberId, Failure> {
+    let ids = || told.state.nodes.iter().map(|node| node.node_id);
+    let number = name.strip_prefix("node-").unwrap_or(name).parse::<MemberId>().ok();
+    match (ids().find(|id| told.name(*id) == name), number) {
+        (Some(named), Some(number)) if named != number && ids().any(|id| id == number) => {
+            Err(Failure::usage(format!(
+                "{name} is the machine of one member and the number of another. Write node-{named} or node-{number}"
+            )))
+        }
+        (Some(id), _) | (None, Some(id)) => Ok(id),
+        (None, None) => Err(unknown(told, name)),
+    }
+}
+
+/// The member with a name or a number.
+pub(crate) fn member<'t>(
+    told: &'t MembersResult,
+    name: &str,
+) -> Result<&'t ClusterMember, Failure> {
+    let id = find(told, name)?;
+    told.state.nodes.iter().find(|node| node.node_id == id).ok_or_else(|| unknown(told, name))
+}
+
+fn unknown(told: &MembersResult, name: &str) -> Failure {
+    let names: Vec<String> = told.state.nodes.iter().map(|node| told.name(node.node_id)).collect();
+    Failure::not_found(format!("{name} is not a member; the members are {}", names.join(", ")))
+}
+
+/// The names of the members, by their node ids.
+pub(crate) fn names(told: &MembersResult) -> Names {
+    let name = |node: &ClusterMember| (node.addr.entity_id.node_id(), told.name(node.node_id));
+    Names(told.state.nodes.iter().map(name).collect())
+}
+
+/// A failure with the names of members where consensus has written `node` and a number.
+pub(crate) fn explain(told: &MembersResult, failure: Failure) -> Failure {
+    let mut parts = failure.message.split("node ");
+    let mut message = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (number, rest) =
+            part.split_at(part.find(|c: char| !c.is_alphanumeric()).unwrap_or(part.len()));
+        match number
+            .parse()
+            .ok()
+            .filter(|id| told.machine(*id).is_some() && !message.ends_with('-'))
+        {
+            Some(id) => message.extend([&*told.name(id), rest]),
+            None => message.extend(["node ", part]),
+        }
+    }
+    Failure { message, ..failure }
 }
 
 /// What people must know who act on these members.
 pub(super) fn caveat(told: &MembersResult) -> Option<String> {
-    let by = told.told_by;
+    let by = told.name(told.told_by);
     if told.is_removed {
         return Some(format!(
-            "the node that was asked was removed from the cluster; these are the members as node {by} \
+            "the node that was asked was removed from the cluster; these are the members as {by} \
              knows them: take a new ticket from one of them"
         ));
     }
     let age = Duration::from_millis(told.age_ms).as_secs();
     (told.age_ms > 0).then(|| {
         format!(
-            "no leader confirms this: it is what node {by} knew {age} s ago; \"aspen-cli cluster \
+            "no leader confirms this: it is what {by} knew {age} s ago; \"aspen-cli cluster \
              health\" says why"
         )
     })

@@ -7,9 +7,8 @@ use aspen_client::Client;
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState};
 use serde_json::json;
 
-use super::guard::refusal;
 use super::members::known_members;
-use crate::outcome::{Failure, Outcome};
+use crate::outcome::{Exit, Failure, Outcome};
 
 /// Time for members to take over the new secret, and how often they are asked.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -18,14 +17,17 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const TICKET_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The members that do not use the present secret.
-async fn lacking(client: &Client, state: &MeshSecretState) -> Result<Vec<MemberId>, Failure> {
-    let nodes = known_members(client).await?.state.nodes;
-    let ids = nodes.iter().map(|node| node.node_id);
-    Ok(ids.filter(|id| !state.members.contains(id)).collect())
+async fn lacking(
+    client: &Client,
+    state: &MeshSecretState,
+) -> Result<Vec<(MemberId, String)>, Failure> {
+    let told = known_members(client).await?;
+    let ids = told.state.nodes.iter().map(|node| node.node_id);
+    Ok(ids.filter(|id| !state.members.contains(id)).map(|id| (id, told.name(id))).collect())
 }
 
-fn named(members: &[MemberId]) -> String {
-    let names: Vec<_> = members.iter().map(|member| format!("node {member}")).collect();
+fn named(members: &[(MemberId, String)]) -> String {
+    let names: Vec<_> = members.iter().map(|(_, name)| name.as_str()).collect();
     names.join(", ")
 }
 
@@ -73,7 +75,12 @@ pub(super) async fn finish(client: &Client, force: bool) -> Result<Outcome, Fail
     Ok(outcome("tickets with the old secret are invalid", &state, &missing))
 }
 
-fn outcome(text: &str, state: &MeshSecretState, missing: &[MemberId]) -> Outcome {
-    let missing: Vec<_> = missing.iter().map(|member| member.0).collect();
+fn outcome(text: &str, state: &MeshSecretState, missing: &[(MemberId, String)]) -> Outcome {
+    let missing: Vec<_> = missing.iter().map(|(member, _)| member.0).collect();
     Outcome::new(json!({ "accepts_old": state.accepts_old, "without_new": missing }), text)
+}
+
+fn refusal(text: &str) -> Failure {
+    let message = format!("not changed: {text}; add --force to do it anyway");
+    Failure { exit: Exit::Failed, code: "CONFLICT", message }
 }

@@ -1,6 +1,6 @@
 //! Prints the members of a cluster, with notes on full disks and on the feature level.
 
-use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult};
+use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult, member_name};
 use net_console::Table;
 use serde_json::{Value, json};
 
@@ -20,8 +20,10 @@ fn node_json(node: &ClusterMember) -> Value {
     })
 }
 
-fn nodes_text(nodes: &[ClusterMember], machines: &[Machine]) -> String {
-    let mut table = Table::new(&["NODE", "MACHINE", "ROLE", "ADDRESS", "IDENTITY"]);
+fn nodes_text(nodes: &[ClusterMember], machines: &[Machine], is_verbose: bool) -> String {
+    let titles = ["MACHINE", "ROLE", "ADDRESS", "NODE", "IDENTITY"];
+    let titles = &titles[..if is_verbose { 5 } else { 3 }];
+    let mut table = Table::new(titles);
     for node in nodes {
         let role = match (node.is_leader, node.is_voter) {
             (true, _) => "leader",
@@ -29,20 +31,21 @@ fn nodes_text(nodes: &[ClusterMember], machines: &[Machine]) -> String {
             (false, false) => "learner",
         };
         let addrs: Vec<_> = node.addr.addrs.iter().map(ToString::to_string).collect();
-        let machine = machines.iter().find(|machine| machine.node_id == node.node_id);
-        table.row([
-            node.node_id.to_string(),
-            machine.map_or("-", |machine| &machine.name).to_owned(),
+        let (number, identity) = (node.node_id.to_string(), node.addr.entity_id.to_string());
+        let cells = [
+            member_name(node.node_id, machines),
             role.to_owned(),
             addrs.join(","),
-            node.addr.entity_id.to_string(),
-        ]);
+            number,
+            identity,
+        ];
+        table.row(cells.into_iter().take(titles.len()));
     }
     table.lines(usize::MAX).join("\n")
 }
 
-pub(super) fn status(told: &MembersResult) -> Outcome {
-    let mut outcome = listed(&told.state, &told.machines);
+pub(super) fn status(told: &MembersResult, is_verbose: bool) -> Outcome {
+    let mut outcome = listed(&told.state, &told.machines, is_verbose);
     outcome.json["told_by"] = told.told_by.0.into();
     outcome.json["age_ms"] = told.age_ms.into();
     outcome.json["is_removed"] = told.is_removed.into();
@@ -50,9 +53,14 @@ pub(super) fn status(told: &MembersResult) -> Outcome {
     Outcome { note: (!notes.is_empty()).then(|| notes.join("\n")), ..outcome }
 }
 
-pub(super) fn listed(state: &ClusterStateResult, machines: &[Machine]) -> Outcome {
+pub(super) fn listed(
+    state: &ClusterStateResult,
+    machines: &[Machine],
+    is_verbose: bool,
+) -> Outcome {
     let node = |node: &ClusterMember| {
         let mut json = node_json(node);
+        json["name"] = member_name(node.node_id, machines).into();
         if let Some(machine) = machines.iter().find(|machine| machine.node_id == node.node_id) {
             json["machine"] = machine.name.as_str().into();
         }
@@ -60,15 +68,16 @@ pub(super) fn listed(state: &ClusterStateResult, machines: &[Machine]) -> Outcom
     };
     let nodes: Vec<_> = state.nodes.iter().map(node).collect();
     let json = json!({ "nodes": nodes, "feature_level": state.level.0 });
-    let notes: Vec<_> = held_back(state).into_iter().chain(without_room(state)).collect();
+    let notes: Vec<_> =
+        held_back(state, machines).into_iter().chain(without_room(state, machines)).collect();
     let note = (!notes.is_empty()).then(|| notes.join("\n"));
-    Outcome { note, ..Outcome::new(json, nodes_text(&state.nodes, machines)) }
+    Outcome { note, ..Outcome::new(json, nodes_text(&state.nodes, machines, is_verbose)) }
 }
 
 /// Which members' data disks are almost full.
-fn without_room(state: &ClusterStateResult) -> Option<String> {
+fn without_room(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
     let nodes = state.nodes.iter().filter(|node| node.lacks_room);
-    let names: Vec<_> = nodes.map(|node| format!("node {}", node.node_id)).collect();
+    let names: Vec<_> = nodes.map(|node| member_name(node.node_id, machines)).collect();
     (!names.is_empty()).then(|| {
         format!(
             "disk almost full: {}. Delete keys or other files, or enlarge the disk",
@@ -78,7 +87,7 @@ fn without_room(state: &ClusterStateResult) -> Option<String> {
 }
 
 /// Which members keep the feature level from rising to what others understand.
-fn held_back(state: &ClusterStateResult) -> Option<String> {
+fn held_back(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
     let wanted = state.nodes.iter().filter_map(|node| node.top_level).max()?;
     if wanted <= state.level {
         return None;
@@ -86,8 +95,8 @@ fn held_back(state: &ClusterStateResult) -> Option<String> {
     let holding = state.nodes.iter().filter(|node| node.top_level.is_none_or(|top| top < wanted));
     let holding: Vec<_> = holding
         .map(|node| match node.top_level {
-            Some(top) => format!("node {} understands level {top}", node.node_id),
-            None => format!("node {} has not reported", node.node_id),
+            Some(top) => format!("{} understands level {top}", member_name(node.node_id, machines)),
+            None => format!("{} has not reported", member_name(node.node_id, machines)),
         })
         .collect();
     let level = state.level;
@@ -100,8 +109,12 @@ fn held_back(state: &ClusterStateResult) -> Option<String> {
     })
 }
 
-pub(super) fn changed(state: &ClusterStateResult) -> Outcome {
-    let mut outcome = listed(state, &[]);
+pub(super) fn changed(
+    state: &ClusterStateResult,
+    machines: &[Machine],
+    is_verbose: bool,
+) -> Outcome {
+    let mut outcome = listed(state, machines, is_verbose);
     outcome.json["status"] = "success".into();
     outcome
 }
@@ -136,32 +149,33 @@ mod tests {
             level: Level(1),
         };
         let machines = [Machine { node_id: MemberId(1), name: "db-1".into() }];
-        let outcome = listed(&state, &machines);
+        let outcome = listed(&state, &machines, true);
         let (one, two) = ("01".repeat(32), "02".repeat(32));
         let expected = json!({ "nodes": [
             { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
               "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": false, "machine": "db-1" },
+              "lacks_room": false, "machine": "db-1", "name": "db-1" },
             { "node_id": 2, "endpoint_id": two, "is_leader": false, "is_voter": false,
               "is_learner": true, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "lacks_room": true },
+              "lacks_room": true, "name": "node-2" },
         ], "feature_level": 1 });
         assert_eq!(outcome.json, expected);
         let lines = format!(
-            "NODE  MACHINE  ROLE     ADDRESS      IDENTITY\n\
-             1     db-1     leader   127.0.0.1:1  {one}\n\
-             2     -        learner  127.0.0.1:1  {two}"
+            "MACHINE  ROLE     ADDRESS      NODE  IDENTITY\n\
+             db-1     leader   127.0.0.1:1  1     {one}\n\
+             node-2   learner  127.0.0.1:1  2     {two}"
         );
         assert_eq!(outcome.text, Text::Lines(lines));
-        assert_eq!(changed(&state).json["status"], "success");
-        assert!(outcome.note.unwrap().contains("disk almost full: node 2."));
+        assert_eq!(changed(&state, &[], false).json["status"], "success");
+        assert!(outcome.note.unwrap().contains("disk almost full: node-2."));
         let told = |age_ms, is_removed| {
             let (state, since, told_by) = (state.clone(), Revision(5), MemberId(1));
             let machines = machines.to_vec();
-            status(&MembersResult { state, since, told_by, age_ms, is_removed, machines }).note
+            status(&MembersResult { state, since, told_by, age_ms, is_removed, machines }, false)
+                .note
         };
         assert!(!told(0, false).unwrap().contains("knew"));
-        assert!(told(14_200, false).unwrap().contains("what node 1 knew 14 s ago"));
+        assert!(told(14_200, false).unwrap().contains("what db-1 knew 14 s ago"));
         assert!(told(0, true).unwrap().contains("was removed from the cluster"));
     }
 
@@ -173,11 +187,11 @@ mod tests {
                 top_level: top.map(Level),
                 ..node(id, true, id == 1)
             });
-            held_back(&ClusterStateResult { nodes: nodes.to_vec(), level: Level(1) })
+            held_back(&ClusterStateResult { nodes: nodes.to_vec(), level: Level(1) }, &[])
         };
         assert_eq!(with([Some(1), Some(1)]), None);
-        assert!(with([Some(2), Some(1)]).unwrap().contains("node 2 understands level 1"));
-        assert!(with([Some(2), None]).unwrap().contains("node 2 has not reported"));
-        assert!(with([Some(2), Some(3)]).unwrap().contains("node 1 understands level 2"));
+        assert!(with([Some(2), Some(1)]).unwrap().contains("node-2 understands level 1"));
+        assert!(with([Some(2), None]).unwrap().contains("node-2 has not reported"));
+        assert!(with([Some(2), Some(3)]).unwrap().contains("node-1 understands level 2"));
     }
 }

@@ -33,12 +33,17 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         {
             Ok(vec![Intent::Operate {}])
         }
-        LogCommand::Recover(RecoverLog { log: Some(log), .. }) | LogCommand::Rm { log, .. }
+        LogCommand::Recover(RecoverLog { log: Some(log), .. })
+        | LogCommand::Rm { log, .. }
+        | LogCommand::Set { log, .. }
             if is_for_operators(log) || log.starts_with("daemon/") =>
         {
             Ok(vec![Intent::Operate {}])
         }
         LogCommand::Status { log: None } | LogCommand::Scrub { .. } => Ok(vec![Intent::Operate {}]),
+        LogCommand::Move { .. } => {
+            Ok(vec![Intent::Operate {}, Intent::Read { prefix: prefix("")? }])
+        }
         LogCommand::Recover(RecoverLog { log: None, .. }) => Ok(vec![
             Intent::Operate {},
             Intent::Read { prefix: prefix("")? },
@@ -51,6 +56,7 @@ pub(super) fn of_log(command: &LogCommand) -> Result<Vec<Intent>, Failure> {
         | LogCommand::Ls { prefix: log }
         | LogCommand::Status { log: Some(log) } => Ok(vec![Intent::Read { prefix: prefix(log)? }]),
         LogCommand::Trim { log, .. }
+        | LogCommand::Set { log, .. }
         | LogCommand::Recover(RecoverLog { log: Some(log), .. })
         | LogCommand::Rm { log, .. } => {
             let prefix = prefix(log)?;

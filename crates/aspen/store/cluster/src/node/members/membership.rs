@@ -158,14 +158,10 @@ pub(super) fn ensure_promotable(id: MemberId, learner: Learner, is_force: bool) 
     Err(conflict(text))
 }
 
-/// The identity of a learner that is to leave.
+/// The identity of a member that is to leave.
 pub(super) fn removed(all: &Membership, id: MemberId) -> Result<EntityId, ApiError> {
     let member = all.get_node(&id.0);
     let member = member.ok_or_else(|| not_found(format!("node {id} is not a member")))?;
-    ensure(all.voter_ids().all(|voter| voter != id.0), || {
-        let text = "votes; leave it out with a change of the voters, or expunge it";
-        conflict(format!("node {id} {text}"))
-    })?;
     Ok(member.0.entity_id)
 }
 

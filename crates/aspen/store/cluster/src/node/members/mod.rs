@@ -217,12 +217,21 @@ impl Members {
         replace: Option<MemberId>,
         is_force: bool,
     ) -> Changed {
+        self.change_to(self.promoted(id, replace, is_force).await?).await?;
+        Ok(self.state())
+    }
+
+    /// The voters after a promotion, if it is allowed now.
+    pub(super) async fn promoted(
+        &self,
+        id: MemberId,
+        replace: Option<MemberId>,
+        is_force: bool,
+    ) -> Result<BTreeSet<u64>, ApiError> {
         self.consensus.ensure_leader()?;
         let voters =
             self.consensus.members(|members| membership::promoted(members, id, replace))?;
-        ensure_promotable(id, self.learner(id).await, is_force)?;
-        self.change_to(voters).await?;
-        Ok(self.state())
+        ensure_promotable(id, self.learner(id).await, is_force).map(|()| voters)
     }
 
     /// The state of a learner once it has what the log holds now, or did not get it in time. A learner that was
@@ -299,9 +308,15 @@ impl Members {
         }
     }
 
-    pub(super) async fn remove_learner(&self, id: MemberId) -> Changed {
+    pub(super) async fn remove(&self, id: MemberId) -> Changed {
         self.consensus.ensure_leader()?;
         let entity = self.consensus.members(|members| membership::removed(members, id))?;
+        let mut voters: Vec<_> =
+            self.consensus.members(|all| all.voter_ids().map(MemberId).collect());
+        if voters.contains(&id) {
+            voters.retain(|voter| *voter != id);
+            return self.change_voters(&voters).await;
+        }
         // Kept first, so that it can still be expunged by its number.
         Store(self.replica.clone()).set(left_key(id.0), entity.to_string()).await?;
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));

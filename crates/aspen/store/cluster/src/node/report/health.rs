@@ -93,8 +93,8 @@ fn lack_of_room(rooms: QuorumSpace, leads: bool) -> Option<(Option<HealthCheck>,
 }
 
 /// What to do with a member that cannot go on.
-fn replace(id: u64) -> String {
-    format!("Stop it, run `aspen-cli cluster expunge {id}`, and add a new node")
+fn replace(name: &str) -> String {
+    format!("Stop it, run `aspen-cli cluster expunge {name}`, and add a new node")
 }
 
 /// The judgement, and what speaks against health, the worst first. `node` names a member by its number.
@@ -111,7 +111,7 @@ pub(super) fn judge(
     note(observed.has_log_failed, is_dead, text);
     let text = "consensus has ended: see the node's own log, and restart the node";
     note(!observed.is_running, is_dead, text);
-    let replace_own = replace(observed.own);
+    let replace_own = replace(&node(observed.own));
     let text = format!("the log is damaged: this node no longer votes. {replace_own}");
     note(observed.is_damaged, None, &text);
     if let Some(error) = &observed.unreadable {
@@ -146,15 +146,15 @@ pub(super) fn judge(
             note(
                 None,
                 format!(
-                    "{} does not answer. Start it again. If it is lost for good, run `aspen-cli cluster expunge \
-                     {id}`, and add a new node",
+                    "{0} does not answer. Start it again. If it is lost for good, add a new node, and run \
+                     `aspen-cli cluster remove {0}`",
                     node(*id)
                 ),
             );
         }
     }
     for (id, _, how) in observed.different.iter().filter(|(_, is_own, _)| !is_own) {
-        let (node, advice) = (node(*id), replace(*id));
+        let (node, advice) = (node(*id), replace(&node(*id)));
         let text = format!("the state of {node} differs from that of the others {how}. {advice}");
         note(None, text);
     }

@@ -91,15 +91,7 @@ impl ClusterNode {
             different: different.clone(),
             odd_clocks: self.0.consensus.peers.agreed.odd(),
         });
-        judge(&observed, &|id| self.node_name(id))
-    }
-
-    /// A member for people: its number, and the name of its machine if that is known.
-    fn node_name(&self, id: u64) -> String {
-        let consensus = &self.0.consensus;
-        let addr = consensus.member_addr(MemberId(id));
-        let machine = addr.and_then(|addr| (consensus.config.machine_of)(addr.entity_id.node_id()));
-        machine.map_or_else(|| format!("node {id}"), |machine| format!("node {id} ({machine})"))
+        judge(&observed, &|id| self.member_name(MemberId(id)))
     }
 
     /// Members whose state differs from that of the others, whether each is this node, and how.

@@ -1,0 +1,146 @@
+//! The blobs of the mesh, for health and for the removal of nodes.
+//!
+//! Disks tell only of blobs that some node has. A program that refers to blobs lists them itself, with
+//! [`Inventory::units`]: only so is a blob without any copy found.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use net_health::{Code, Condition, Dataset, Handover, Holder, Listing, Page, Unit};
+use net_node::NodeId;
+
+use crate::census::copies;
+use crate::gateway::{USUAL_REPLICAS, list_at, merged};
+use crate::peers::Peers;
+use crate::protocol::{BlobResult, NodeResults, PAGE};
+use crate::record::Record;
+use crate::store::{Store, unix_ms};
+use crate::{BlobHash, BlobInfo, Reserved};
+
+/// Time after a blob has got a name in which its copies may still be on their way.
+const UPLOAD_MS: u64 = 10_000;
+
+/// Tells who holds blobs, while the node stores some. Cheap to clone.
+#[derive(Clone)]
+pub struct Inventory {
+    peers: Weak<Peers>,
+    is_skipped: Reserved,
+}
+
+impl Inventory {
+    pub(crate) fn new(peers: &Arc<Peers>) -> Self {
+        Self { peers: Arc::downgrade(peers), is_skipped: Arc::new(|_| false) }
+    }
+
+    /// The same without blobs that have only such names, since another dataset lists them.
+    #[must_use]
+    pub fn skipping(&self, is_skipped: Reserved) -> Self {
+        Self { is_skipped, ..self.clone() }
+    }
+
+    fn peers(&self) -> Result<Arc<Peers>, String> {
+        self.peers.upgrade().ok_or_else(|| "the node is stopping".to_owned())
+    }
+
+    /// One unit for each blob, in their order, whether or not a node has it.
+    pub async fn units(&self, blobs: &[BlobHash]) -> Result<Page, String> {
+        Ok(units(&*self.peers()?, blobs).await)
+    }
+
+    /// What this node has yet to hand over, if it is being removed.
+    pub fn handover(&self) -> Handover {
+        self.peers.upgrade().map(|peers| peers.handover()).unwrap_or_default()
+    }
+}
+
+impl Dataset for Inventory {
+    fn name(&self) -> &'static str {
+        "blobs"
+    }
+
+    fn list(&self, after: Option<Vec<u8>>) -> Listing<'_> {
+        Box::pin(async move {
+            let after = after.map(<[u8; 32]>::try_from).transpose();
+            let after = after.map_err(|_| "invalid cursor".to_owned())?.map(BlobHash);
+            let peers = self.peers()?;
+            let asked = peers.present();
+            let listed = list_at(&peers, asked.clone(), after).await;
+            let nodes = peers.topology().nodes.len();
+            let unit = |blob: &BlobInfo| {
+                let name = blob.names.keys().find(|name| !(self.is_skipped)(name))?;
+                let mut unit = Unit { name: name.clone(), ..unit(&peers, Some(blob), nodes) };
+                if blob.named_ms.values().any(|at| unix_ms().abs_diff(*at) < UPLOAD_MS) {
+                    unit.wanted = unit.wanted.min(blob.nodes.len() + blob.damaged.len());
+                }
+                Some(unit)
+            };
+            let answered = asked.into_iter().filter(|node| !listed.silent.contains(&node.0));
+            Ok(Page {
+                units: listed.blobs.iter().filter_map(unit).collect(),
+                silent: silent(&peers, &answered.collect::<Vec<_>>()),
+                effort: 0,
+                next: listed.next.map(|next| next.0.to_vec()),
+            })
+        })
+    }
+}
+
+fn silent(peers: &Peers, answered: &[NodeId]) -> Vec<u64> {
+    let all = peers.nodes().into_iter().chain(peers.absent());
+    all.filter(|node| !answered.contains(node)).map(|node| node.0).collect()
+}
+
+/// A blob among so many nodes.
+fn unit(peers: &Peers, blob: Option<&BlobInfo>, nodes: usize) -> Unit {
+    let named = blob.and_then(|blob| blob.names.values().copied().max()).unwrap_or(USUAL_REPLICAS);
+    let wanted = copies(named, &peers.reconciler.conditions()).min(nodes);
+    let unit = Unit { kind: "blob", wanted, ..Unit::default() };
+    let Some(blob) = blob else { return unit };
+    // Shards of two codes do not add up. The code with the most shards counts.
+    let codes = || blob.shards.iter().map(|(_, shard)| shard.code);
+    let code = codes().max_by_key(|code| codes().filter(|other| other == code).count());
+    let holder = |node: &u64| match blob.shards.iter().find(|(id, _)| id == node) {
+        None => Some(Holder::whole(*node)),
+        Some((_, shard)) => {
+            (Some(shard.code) == code).then_some(Holder { node: *node, shard: Some(shard.index) })
+        }
+    };
+    let holders = blob.nodes.iter().filter_map(holder).collect();
+    let code = code.map(|code| Code { data: code.data as usize, total: code.total() });
+    Unit { bytes: blob.bytes, holders, code, ..unit }
+}
+
+async fn units(peers: &Peers, blobs: &[BlobHash]) -> Page {
+    let (mut page, nodes) = (Page::default(), peers.topology().nodes.len());
+    for blobs in blobs.chunks(PAGE) {
+        let answers: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &blobs).await;
+        let answers = answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        let (mut answered, mut records) = (Vec::new(), BTreeMap::new());
+        for (node, answer) in answers {
+            answered.push(NodeId(node));
+            // A blob may be asked for twice.
+            records.extend(answer.into_iter().flatten().map(|it| ((node, it.hash), it)));
+        }
+        let found = merged(records.into_iter().map(|((node, _), record)| (node, record)));
+        let find = |blob| found.binary_search_by_key(blob, |it| it.hash).ok().map(|at| &found[at]);
+        page.units.extend(blobs.iter().map(|blob| unit(peers, find(blob), nodes)));
+        page.silent.extend(silent(peers, &answered));
+    }
+    page.silent.sort_unstable();
+    page.silent.dedup();
+    page
+}
+
+/// See [`Blobs::lost`](crate::Blobs::lost). Asks other nodes only about blobs that this node lacks.
+pub(crate) async fn lost(peers: &Peers, mut blobs: Vec<BlobHash>) -> BlobResult<Vec<BlobHash>> {
+    blobs.truncate(PAGE);
+    let lacking = move |store: &Store| {
+        let is_whole = |record: Record| record.is_copy() && record.shard.is_none();
+        blobs.retain(|blob| !store.record(blob).ok().flatten().is_some_and(is_whole));
+        Ok(blobs)
+    };
+    let blobs = peers.store.run(lacking).await?;
+    let page = units(peers, &blobs).await;
+    let is_lost = |(_, unit): &(BlobHash, &Unit)| unit.condition(&page.silent) == Condition::Lost;
+    Ok(blobs.into_iter().zip(&page.units).filter(is_lost).map(|(blob, _)| blob).collect())
+}

@@ -1,0 +1,149 @@
+//! How many replicas a log is to have and where, and the commands that change that.
+//!
+//! A wish is part of the log's entry in the list of names, so it outlasts leaders and restarts. The leader of
+//! the log carries it out.
+
+use std::collections::BTreeMap;
+
+use net_node::NodeId;
+use net_placement::Topology;
+
+use crate::limits::MAX_LOG_REPLICAS;
+use crate::logs::{USUAL_REPLICAS, name_of};
+use crate::names::{Change, Listed, Wish};
+use crate::plan::Presence;
+use crate::protocol::{Command, JOIN, LogsResult};
+use crate::{Logs, LogsError, Manifest, Settings};
+
+impl Logs {
+    /// Replicas of a log whose creator does not say. A majority of them outlives the failures that a cluster
+    /// promises to survive.
+    pub(crate) fn usual_replicas(&self) -> usize {
+        let promised = 2 * self.reconciler.conditions().tolerated_failures + 1;
+        promised.clamp(USUAL_REPLICAS, MAX_LOG_REPLICAS - 1)
+    }
+
+    fn wish(&self, id: &str) -> Option<Wish> {
+        self.registry.as_ref()?.names().by_id(id)?.wish.clone()
+    }
+
+    /// Nodes that are to keep a log.
+    pub(crate) fn wanted(&self, log: &Manifest) -> usize {
+        let wished = self.wish(&log.id).and_then(|wish| wish.replicas);
+        wished.unwrap_or_else(|| match log.wanted {
+            0 => log.settings.replicas,
+            _ => self.usual_replicas(),
+        })
+    }
+
+    /// The nodes that people have chosen for a log, while it has so many replicas.
+    pub(crate) fn wished_nodes(&self, log: &Manifest) -> Option<Vec<NodeId>> {
+        let nodes = self.wish(&log.id)?.nodes;
+        (nodes.len() == log.members.len()).then(|| nodes.into_iter().map(NodeId).collect())
+    }
+
+    /// The next replicas of a log that this node leads, if a wish can be carried out now.
+    pub(crate) fn wished_move(
+        &self,
+        log: &Manifest,
+        (nodes, topology): (&BTreeMap<NodeId, Presence>, &Topology),
+    ) -> Option<Vec<NodeId>> {
+        let is_member = |node: NodeId| log.members.contains(&node.0);
+        let is_fit = |node: &NodeId| match nodes.get(node) {
+            Some(Presence::Steady) => true,
+            Some(Presence::Cordoned) => is_member(*node) && self.is_present(*node),
+            _ => false,
+        };
+        let count = self.wish(&log.id)?.replicas.unwrap_or(usize::MAX);
+        if count >= log.members.len() {
+            let wished = self.wished_nodes(log)?;
+            let is_due = wished.iter().all(is_fit) && !wished.iter().copied().all(is_member);
+            return is_due.then_some(wished);
+        }
+        // The leader has all events, so it stays if it can.
+        let mut kept: Vec<NodeId> = [self.node.node_id()].into_iter().filter(is_fit).collect();
+        while kept.len() < count {
+            let best = topology.next(log.name.as_bytes(), &kept, |it| is_member(it) && is_fit(&it));
+            let any = || log.members().find(|node| is_fit(node) && !kept.contains(node));
+            kept.push(best.or_else(any)?);
+        }
+        Some(kept)
+    }
+
+    /// Has so many nodes keep a log from now on. Returns at once; [`Logs::status`] shows the change.
+    pub async fn set_replicas(&self, name: &str, replicas: usize) -> Result<(), LogsError> {
+        let command = Command::SetReplicas { log: name_of(name)?, replicas };
+        self.make_wish(name, command, |log, _, nodes| {
+            Settings { replicas, ..log.settings.clone() }.check()?;
+            let have = log.members().filter(|node| !nodes.contains(node)).count() + nodes.len();
+            match replicas {
+                0 => Err(LogsError::Settings("a log needs at least 1 replica".to_owned())),
+                need if need > have => Err(LogsError::TooFewNodes { have, need }),
+                _ => Ok(Wish { replicas: Some(replicas), ..Wish::default() }),
+            }
+        })
+        .await
+    }
+
+    /// Has one replica of a log move to another node, and stay there. Returns at once.
+    pub async fn move_replica(
+        &self,
+        name: &str,
+        from: NodeId,
+        to: NodeId,
+    ) -> Result<(), LogsError> {
+        let command = Command::Move { log: name_of(name)?, from: from.0, to: to.0 };
+        self.make_wish(name, command, |log, wish, nodes| {
+            let refusal = if !log.members.contains(&from.0) {
+                format!("node {from} has no replica of {name}")
+            } else if log.members.contains(&to.0) {
+                format!("node {to} has a replica of {name} already")
+            } else if !nodes.contains(&to) {
+                format!("node {to} takes no logs: it does not answer, or is out of service")
+            } else {
+                let moved =
+                    log.members.iter().map(|node| if *node == from.0 { to.0 } else { *node });
+                return Ok(Wish { nodes: moved.collect(), ..wish });
+            };
+            Err(LogsError::Settings(refusal))
+        })
+        .await
+    }
+
+    /// Stores the wish that `decide` makes of a log, its last wish, and the nodes that take logs.
+    async fn make_wish(
+        &self,
+        name: &str,
+        command: Command,
+        decide: impl FnOnce(&Manifest, Wish, &[NodeId]) -> LogsResult<Wish>,
+    ) -> LogsResult<()> {
+        let registry = match self.door().await? {
+            Ok(registry) => registry,
+            Err(door) => {
+                return self.ask_gate::<_, u64>(&door, "command", &command).await.map(drop);
+            }
+        };
+        let what = format!("change the replicas of {name:?}");
+        self.check_freeze("change the replicas of", name).await?;
+        self.catch_up(registry, &what).await?;
+        let status = self.status(name).await?;
+        let log = &status.log.manifest;
+        if status.needs_recovery() {
+            let text = format!("cannot {what}: most of them do not answer. Start their nodes");
+            return Err(LogsError::Unreachable(text));
+        }
+        let unlisted =
+            || LogsError::Settings(format!("cannot {what}: it is not in the list of logs"));
+        let listed = registry.names().by_id(&log.id).cloned().ok_or_else(unlisted)?;
+        let (mut nodes, conditions) = (self.providers(JOIN), self.reconciler.conditions());
+        nodes.retain(|node| conditions.takes_work(*node) && !self.node.is_silent(*node));
+        let last = listed.wish.clone().unwrap_or_default();
+        let wish = Some(Wish { version: last.version + 1, ..decide(log, last, &nodes)? });
+        self.decide(registry, &what, &Change::Moved(Listed { wish: wish.clone(), ..listed }))
+            .await?;
+        match self.wish(&log.id) == wish {
+            true => Ok(()),
+            false => Err(LogsError::Settings(format!("cannot {what}: another change came first"))),
+        }
+    }
+}

@@ -141,14 +141,15 @@ impl Store {
             kind: "store",
             name: "keys and rows".to_owned(),
             holders: holders.map(|(node, ..)| Holder::whole(*node)).collect(),
-            wanted: members.len(),
+            // Members report themselves which voters are silent or behind.
+            wanted: 1,
             quorum: members.len() / 2 + 1,
             is_leaderless: !is_led,
             members,
             ..Unit::default()
         };
         // A node that belongs to no cluster says so itself.
-        let units = [unit].into_iter().filter(|unit| unit.wanted > 0).collect();
+        let units = [unit].into_iter().filter(|unit| !unit.members.is_empty()).collect();
         Page { units, silent, ..Page::default() }
     }
 }

@@ -78,6 +78,9 @@ pub struct DrainOptions {
     /// Time for the moves. Daemons that no node took are stopped then, until one does
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "30s")]
     pub drain_for: Duration,
+    /// Continue although something would stop or be at risk without the node. Lists that first
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// What `admin enter-maintenance` takes.
@@ -164,7 +167,7 @@ fn check_freeze(session: &AdminSession<'_>, then: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Denied, message))
 }
 
-/// Refuses at once what the node would object to after its moves.
+/// Refuses to empty a node that could not be stopped afterwards.
 async fn check_stop(
     mesh: &Mesh,
     node: NodeId,
@@ -232,6 +235,7 @@ async fn administer(
         AdminCommand::Drain(options) => {
             check_freeze(session, "Nothing was changed")?;
             reach(mesh, id, name).await?;
+            check_stop(mesh, id, options.force, printer).await?;
             session.command(Command::Cordon { node }, printer).await?;
             let left = mesh.daemons().drain(id, options.drain_for).await?;
             if left.is_empty() {

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use aspen_api::MemberId;
 use aspen_client::Client;
 use aspen_proxy::{ForwardError, Forwarder};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use super::cluster::members::{find, known_members};
 use crate::outcome::{Exit, Failure, Outcome, Text};
 
 /// Where connections come from, and through which node they go.
@@ -18,8 +18,8 @@ pub(crate) struct ProxyOptions {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     local_addr: SocketAddr,
     /// Go through this node [default: any that allows the target]
-    #[arg(long, value_name = "ID")]
-    node: Option<u64>,
+    #[arg(long, value_name = "MACHINE")]
+    node: Option<String>,
     #[arg(from_global)]
     json: bool,
 }
@@ -32,7 +32,7 @@ The node must allow the target: start it with --proxy-allow.
 
 Examples:
   aspen-cli proxy start --target 127.0.0.1:5432 --local-addr 127.0.0.1:15432
-  aspen-cli proxy start --target db.internal:5432 --node 2")]
+  aspen-cli proxy start --target db.internal:5432 --node db-2")]
     Start {
         /// Host and port, as seen from the node.
         #[arg(long, value_name = "HOST:PORT")]
@@ -56,7 +56,11 @@ pub(super) async fn run(client: &Client, command: ProxyCommand) -> Result<Outcom
         ProxyCommand::Start { target, options } => (Some(target), options),
         ProxyCommand::Forward { options } => (None, options),
     };
-    let forwarder = Forwarder::new(client.clone(), options.node.map(MemberId));
+    let node = match &options.node {
+        Some(name) => Some(find(&known_members(client).await?, name)?),
+        None => None,
+    };
+    let forwarder = Forwarder::new(client.clone(), node);
     if let Some(target) = &target {
         // The user learns at once why it cannot work.
         forwarder.check(target).await.map_err(refused)?;

@@ -40,6 +40,15 @@ pub(crate) trait Engine: Send + Sync + 'static {
         Box::pin(async { Err(crate::failure::invalid("this secrets engine has no options")) })
     }
 
+    /// What an operator must know about a mount, in words that follow its path.
+    fn warning<'c>(
+        &'c self,
+        _rows: &'c Rows,
+        _now_ms: u64,
+    ) -> BoxFuture<'c, Result<Option<String>, Failure>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// Whether anyone may read the path without a token, as a list of revoked certificates.
     fn is_public(&self, _path: &str) -> bool {
         false

@@ -57,6 +57,14 @@ impl Engine for PkiEngine {
         Box::pin(route(rows, call))
     }
 
+    fn warning<'c>(
+        &'c self,
+        rows: &'c Rows,
+        now_ms: u64,
+    ) -> BoxFuture<'c, Result<Option<String>, Failure>> {
+        Box::pin(authority::warning(rows, now_ms / 1_000))
+    }
+
     fn exists<'c>(
         &'c self,
         rows: &'c Rows,

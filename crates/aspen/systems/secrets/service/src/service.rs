@@ -1,7 +1,7 @@
 //! The service of a node: it finds the seal key, answers calls, and notes each of them.
 
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aspen_api::cluster::{Done, GetHealth, HealthCheck, HealthReason};
@@ -26,6 +26,8 @@ use crate::{
 
 /// Time between two attempts to write an audit log that has failed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two looks at the mounts.
+const MOUNTS_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The file in the data folder with the first root token.
 pub const ROOT_TOKEN_FILE: &str = "secrets-root-token";
@@ -39,6 +41,8 @@ struct Secrets {
     member: Arc<dyn Member>,
     others: Others,
     logs: Arc<Logs>,
+    /// About the mounts, while this node leads.
+    warnings: Mutex<Vec<String>>,
 }
 
 /// Answers the requests about secrets.
@@ -65,9 +69,11 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
         member: site.member.clone(),
         others: site.others.clone(),
         logs: Arc::new(logs),
+        warnings: Mutex::default(),
     });
     let (begin, probe) = (secrets.clone().begin(), secrets.clone().probe_audit_log());
-    let part = Part::default().tables(TABLES).work(begin).work(probe);
+    let part =
+        Part::default().tables(TABLES).work(begin).work(probe).work(secrets.clone().watch_mounts());
     let part = secrets.engines.iter().fold(part, |part, engine| part.tables(engine.tables()));
     Ok(part.and(SecretsService(secrets)))
 }
@@ -101,7 +107,9 @@ impl Service for SecretsService {
         let sealed = complaint.map(|text| format!("sealed: {text}"));
         let has_failed = self.0.logs.audit.is_writable() == Some(false);
         let texts = sealed.into_iter().chain(has_failed.then(|| audit::failure().text));
-        texts.map(|text| HealthReason { prevents: Some(HealthCheck::Readable), text }).collect()
+        let faults = texts.map(|text| HealthReason { prevents: Some(HealthCheck::Readable), text });
+        let warnings = net_types::lock(&self.0.warnings).clone().into_iter();
+        faults.chain(warnings.map(|text| HealthReason { prevents: None, text })).collect()
     }
 }
 
@@ -176,6 +184,21 @@ impl Secrets {
             && let Err(error) = system.clear_removed().await
         {
             tracing::warn!(%error, "the rows of a mount that was disabled are still in the store");
+        }
+    }
+
+    /// The leader looks for authorities that expire. Its last findings stay while the store does not answer.
+    async fn watch_mounts(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(MOUNTS_INTERVAL).await;
+            if !self.member.is_leader() {
+                net_types::lock(&self.warnings).clear();
+            } else if self.unsealer.unsealed.get().is_some()
+                && let Ok(system) = self.system().await
+                && let Ok(warnings) = system.warnings(self.now_ms()).await
+            {
+                *net_types::lock(&self.warnings) = warnings;
+            }
         }
     }
 

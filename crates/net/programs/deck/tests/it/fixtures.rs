@@ -1,6 +1,7 @@
 //! A mesh of nine nodes with 500 daemons, and how tests look at a screen.
 
 use net_deck::{Model, Theme, draw, press};
+use net_health::{Fault, Names, NodeHealth, Verdict};
 use net_host::activity::{ActionRow, Activity, DaemonRow, LogRow, NodeRow, Overview};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -38,6 +39,13 @@ pub(crate) fn log(name: &str, members: &[u64], in_contact: u64) -> LogRow {
     }
 }
 
+/// The verdict about the first three nodes.
+pub(crate) fn verdict(faults: Vec<Fault>) -> Verdict {
+    let named =
+        |at| NodeHealth { node: node(at), name: format!("db-{}", at + 1), ..NodeHealth::default() };
+    Verdict::new((0..3).map(named).collect(), faults, &Names::default())
+}
+
 /// Three nodes with a few things.
 pub(crate) fn small() -> Overview {
     let row = |at: u64, activity: Activity| NodeRow {
@@ -67,7 +75,7 @@ pub(crate) fn small() -> Overview {
         ..Activity::default()
     };
     let nodes = vec![row(0, first), row(1, second), row(2, Activity::default())];
-    Overview { asked: node(0), nodes, ..Overview::default() }
+    Overview { asked: node(0), nodes, verdict: verdict(Vec::new()), more_nodes: 0 }
 }
 
 /// Nine nodes with 500 daemons, names of all kinds, and texts that would control a terminal.
@@ -95,7 +103,6 @@ pub(crate) fn large() -> Overview {
             daemons: daemons.collect(),
             more_daemons: 300,
             logs: logs.collect(),
-            faults: vec!["the disk of \u{1b}c/data is almost full".to_owned()],
             ..Activity::default()
         };
         let machine = match at {
@@ -114,7 +121,12 @@ pub(crate) fn large() -> Overview {
             ..NodeRow::default()
         }
     });
-    Overview { asked: node(0), nodes: nodes.collect(), more_nodes: 3 }
+    Overview {
+        asked: node(0),
+        nodes: nodes.collect(),
+        more_nodes: 3,
+        verdict: Verdict { nodes: Vec::new(), ..verdict(Vec::new()) },
+    }
 }
 
 /// A model that has heard of a mesh.

@@ -1,10 +1,11 @@
 //! What people see.
 
 use net_deck::{Detail, to_json};
+use net_health::{Fault, Status};
 use net_host::activity::{Frozen, Overview};
 use serde_json::json;
 
-use crate::fixtures::{NOW_MS, keys, large, log, model, node, screen, small};
+use crate::fixtures::{NOW_MS, keys, large, log, model, node, screen, small, verdict};
 
 #[test]
 fn the_nodes_fit_80_columns() {
@@ -59,29 +60,22 @@ fn every_view_and_page_fits_every_size() {
 }
 
 #[test]
-fn a_node_that_dies_is_one_failure_and_so_is_each_log_that_stops() {
+fn the_failures_are_the_faults_of_the_verdict() {
     let mut mesh = small();
     mesh.nodes[2].fault = Some("it does not answer".to_owned());
     mesh.nodes[2].age_ms = 12_000;
-    for at in 0..2 {
-        let activity = mesh.nodes[at].activity.as_mut().unwrap();
-        activity.logs.iter_mut().for_each(|log| log.in_contact -= 1);
-    }
-    let mut model = model(mesh.clone());
+    let silent =
+        Fault { nodes: vec![node(2)], ..Fault::new(Status::Unhealthy, "node", "does not answer") };
+    let short = Fault::new(Status::Degraded, "logs", "1 log lacks copies")
+        .about("totals", "net-mesh log status");
+    mesh.verdict = verdict(vec![short, silent]);
+    let mut model = model(mesh);
     keys(&mut model, "4");
     let shown = screen(&mut model, 80, 24);
-    assert_eq!(shown[0], "2 failures · 3 nodes, 1 away · 2 daemons: 2 running");
-    assert_eq!(shown[3], "> db-3 has not answered for 12 s. 2 logs have a replica there");
-    assert_eq!(shown[4], "    net-mesh node start    # on that machine");
-    // The others are only short of a replica.
-    assert_eq!(shown[5], "  totals takes no events: 1 of 2 replicas answer, and 2 must");
+    assert_eq!(shown[0], "unhealthy: 2 failures · 3 nodes, 1 away · 2 daemons: 2 running");
+    assert_eq!((&*shown[3], &*shown[4]), ("> db-3 does not answer", "    net-mesh node health"));
+    assert_eq!(shown[5], "  logs 1 log lacks copies (totals)");
     assert_eq!((&*shown[6], &*shown[7]), ("    net-mesh log status totals", ""));
-    // Its daemons are waiting for another host.
-    mesh.nodes[0].activity.as_mut().unwrap().daemons[1].phase = "unreachable".to_owned();
-    model.update(NOW_MS, Ok(mesh));
-    let shown = screen(&mut model, 80, 24);
-    assert!(shown[0].starts_with("2 failures"), "{shown:#?}");
-    assert!(shown[3].contains("One daemon moves to another node"), "{shown:#?}");
     keys(&mut model, ">");
     let shown = screen(&mut model, 80, 24);
     assert_eq!((&*shown[2], &*shown[3]), ("Node db-3", "State       silent 12 s"));

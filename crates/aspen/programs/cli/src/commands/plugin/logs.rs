@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use aspen_api::cluster::{GetMembers, Machine, member_name};
 use aspen_api::{ApiError, ErrorCode, MemberId};
 use aspen_client::Client;
 use aspen_plugin_api::requests::{LogLine, PluginLog, ReadPluginLog};
@@ -34,16 +35,17 @@ pub(crate) struct Logs {
 type Lines = Vec<(MemberId, LogLine)>;
 
 pub(super) async fn run(client: &Client, options: Logs) -> Result<Outcome, Failure> {
+    let machines = client.send(GetMembers { asker: None }).await?.machines;
     let mut known = Known::default();
     let first = known.read(client, &options.name).await?;
     if !options.follow {
         let json = json!({ "count": first.len(), "lines": first.iter().map(line_json).collect::<Vec<_>>() });
-        let lines: Vec<_> = first.iter().map(line).collect();
+        let lines: Vec<_> = first.iter().map(|it| line(it, &machines)).collect();
         return Ok(Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") });
     }
     let mut lines = first;
     loop {
-        if let Err(error) = write(&lines, options.json) {
+        if let Err(error) = write(&lines, &machines, options.json) {
             return written(Err(error));
         }
         tokio::time::sleep(LOOK).await;
@@ -95,15 +97,20 @@ fn line_json((node, line): &(MemberId, LogLine)) -> Value {
     json!({ "node_id": node.0, "at_ms": line.at_ms, "level": line.level, "text": line.text })
 }
 
-fn line((node, line): &(MemberId, LogLine)) -> String {
+fn line((node, line): &(MemberId, LogLine), machines: &[Machine]) -> String {
     let at = humantime::format_rfc3339_millis(net_clock::date(UnixMillis(line.at_ms)));
-    format!("{at}\tnode {node}\t{}\t{}", line.level, shown_value(line.text.as_bytes()))
+    format!(
+        "{at}\t{}\t{}\t{}",
+        member_name(*node, machines),
+        line.level,
+        shown_value(line.text.as_bytes())
+    )
 }
 
-fn write(lines: &Lines, is_json: bool) -> io::Result<()> {
+fn write(lines: &Lines, machines: &[Machine], is_json: bool) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for one in lines {
-        let text = if is_json { line_json(one).to_string() } else { line(one) };
+        let text = if is_json { line_json(one).to_string() } else { line(one, machines) };
         writeln!(out, "{}", visible(&text))?;
     }
     out.flush()
@@ -150,6 +157,6 @@ mod tests {
     #[test]
     fn a_line_says_where_and_when() {
         let found = log(&[(1, 1_000)]).unwrap().lines.remove(0);
-        assert_eq!(line(&(MemberId(2), found)), "1970-01-01T00:00:01.000Z\tnode 2\tinfo\tx");
+        assert_eq!(line(&(MemberId(2), found), &[]), "1970-01-01T00:00:01.000Z\tnode-2\tinfo\tx");
     }
 }

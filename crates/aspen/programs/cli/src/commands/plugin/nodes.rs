@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aspen_api::cluster::GetMembers;
+use aspen_api::cluster::{GetMembers, member_name};
 use aspen_api::{ApiError, ErrorCode, MemberId, Request};
 use aspen_client::Client;
 use aspen_plugin_api::requests::{GetPluginStates, ListPlugins, PluginStates, PluginStatus, State};
@@ -104,8 +104,7 @@ impl NodeState {
 
     pub(super) fn line(&self) -> String {
         let separator = if self.reason.is_empty() { "" } else { ": " };
-        let machine = self.machine.as_ref().map(|machine| format!(" ({machine})"));
-        let node = format!("node {}{}", self.node, machine.unwrap_or_default());
+        let node = self.machine.clone().unwrap_or_else(|| member_name(self.node, &[]));
         format!("{node}\t{}\t{}{separator}{}", self.name, self.state, self.reason)
     }
 }
@@ -131,7 +130,7 @@ pub(super) async fn states(
     let answers = ask_all(client, |_| GetPluginStates {}).await?;
     let members = client.send(GetMembers { asker: None }).await?;
     let each = answers.iter().flat_map(|(node, answer)| {
-        let machine = members.machine(*node).map(str::to_owned);
+        let machine = members.machine(*node).map(|_| members.name(*node));
         names.iter().map(move |name| NodeState {
             machine: machine.clone(),
             ..NodeState::of(*node, name, answer, revision)

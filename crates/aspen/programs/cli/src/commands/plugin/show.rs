@@ -1,5 +1,6 @@
 //! The output of commands that show plugins.
 
+use aspen_api::cluster::GetMembers;
 use aspen_client::Client;
 use aspen_plugin_api::requests::{
     GetPluginStates, ListAuthors, ListPlugins, PluginEntry, PluginStatus,
@@ -240,10 +241,11 @@ pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outco
         let listed = client.send(ListPlugins {}).await?.plugins;
         find(&listed.iter().map(Listed::try_from).collect::<Result<Vec<_>, _>>()?, name)?;
     }
+    let members = client.send(GetMembers { asker: None }).await?;
     let (mut shown, mut lines, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for (node, answer) in ask_all(client, |_| GetPluginStates {}).await? {
         let Ok(states) = answer else {
-            silent.push(format!("node {node}"));
+            silent.push(members.name(node));
             continue;
         };
         let is_wanted = |status: &&PluginStatus| name.is_none_or(|name| status.name == name);
@@ -251,7 +253,7 @@ pub(super) async fn metrics(client: &Client, name: Option<&str>) -> Result<Outco
             let counts = status.counts.iter().map(|count| (count.name.clone(), count.value.into()));
             let counts: Map<String, Value> = counts.collect();
             lines.extend(status.counts.iter().map(|count| {
-                format!("{}\tnode {node}\t{}\t{}", status.name, count.name, count.value)
+                format!("{}\t{}\t{}\t{}", status.name, members.name(node), count.name, count.value)
             }));
             shown.push(json!({ "name": status.name, "node_id": node.0, "counts": counts }));
         }

@@ -1,6 +1,5 @@
 //! `token revoke-key`: shows what ends with a key, asks, and revokes it.
 
-use aspen_api::MemberId;
 use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKey};
 use aspen_client::Client;
 use clap::Args;
@@ -10,6 +9,7 @@ use net_types::EntityId;
 use serde_json::{Value, json};
 
 use super::date;
+use crate::commands::cluster::members::{find, known_members};
 use crate::commands::job::show::table;
 use crate::outcome::{Failure, Outcome};
 
@@ -28,9 +28,9 @@ pub(crate) struct Arguments {
     /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
     #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
     keep_before: Option<SafeTime>,
-    /// Keep nodes that the key's tokens have added, by number or by key. Name only the nodes that you know.
-    #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = parse_node)]
-    keep_member: Vec<Node>,
+    /// Keep nodes that the key's tokens have added, by machine, number or key. Name only the nodes that you know.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    keep_member: Vec<String>,
     /// Expunge the members that the key's tokens have added and that are not kept, in the same step.
     #[arg(long)]
     expunge_others: bool,
@@ -40,20 +40,6 @@ pub(crate) struct Arguments {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Node {
-    Number(MemberId),
-    Key(EntityId),
-}
-
-fn parse_node(text: &str) -> Result<Node, &'static str> {
-    let number = |_| text.parse().map(|id| Node::Number(MemberId(id)));
-    text.parse()
-        .map(Node::Key)
-        .or_else(number)
-        .map_err(|_| "expected the number or the key of a node")
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,9 +77,9 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         is_dry_run: dry_run,
     };
     for node in keep_member {
-        match node {
-            Node::Number(id) => request.keep_members.push(id),
-            Node::Key(key) => request.keep_keys.push(key),
+        match node.parse() {
+            Ok(key) => request.keep_keys.push(key),
+            Err(_) => request.keep_members.push(find(&known_members(client).await?, &node)?),
         }
     }
     if !yes && !dry_run {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -175,6 +176,45 @@ impl Cluster {
             let ran = self.run(&["cluster", "transfer-leader", "--to", &id.to_string()]);
             if self.leader() == id { Ok(()) } else { Err(ran.stderr) }
         });
+    }
+
+    /// The verdict, once it has a status.
+    pub(super) fn wait_for_health(&self, status: &str) -> Value {
+        retry(&format!("the status {status}"), || {
+            let ran = self.run(&["--json", "cluster", "health"]);
+            let verdict: Value = serde_json::from_str(ran.text()).unwrap_or_default();
+            assert!(
+                verdict.is_null() || (ran.code == 0) == (verdict["status"] == "healthy"),
+                "{verdict}"
+            );
+            if verdict["status"] == status {
+                Ok(verdict)
+            } else {
+                Err(format!("{verdict} {}", ran.stderr))
+            }
+        })
+    }
+
+    /// Has a new node take the place of a voter, whose machine is then gone with its disk.
+    pub(super) fn replace(&self, old: u64, new: u64) {
+        self.add_learner(new);
+        self.admin(&format!("cluster promote {new} --replace-node {old} --force"));
+        self.kill(old);
+        fs::remove_dir_all(self.data(old).join("blobs")).unwrap();
+    }
+
+    /// Changes one byte in each 16 KiB of a node's blobs.
+    pub(super) fn damage_blobs(&self, id: u64) {
+        let files =
+            fs::read_dir(self.data(id).join("blobs")).unwrap().map(|entry| entry.unwrap().path());
+        for path in files.filter(|path| path.extension().is_some_and(|it| it == "seg")) {
+            let file = fs::File::options().read(true).write(true).open(path).unwrap();
+            for at in (8_192..file.metadata().unwrap().len()).step_by(16_384) {
+                let mut byte = [0];
+                file.read_exact_at(&mut byte, at).unwrap();
+                file.write_all_at(&[!byte[0]], at).unwrap();
+            }
+        }
     }
 
     /// Waits until `cluster health` says `words`.

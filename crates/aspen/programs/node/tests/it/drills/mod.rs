@@ -6,6 +6,8 @@
 mod cluster;
 mod faults;
 mod harness;
+mod health;
+mod members;
 mod probe;
 mod proof;
 mod revocation;

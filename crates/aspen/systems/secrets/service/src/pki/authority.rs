@@ -64,6 +64,23 @@ pub(super) async fn load(rows: &Rows) -> Result<Authority, Failure> {
     authority.filter(|authority| !authority.chain.is_empty()).ok_or_else(no_authority)
 }
 
+/// Says that the authority's certificate ends within 30 days, or within a third of a shorter life.
+pub(super) async fn warning(rows: &Rows, now_s: u64) -> Result<Option<String>, Failure> {
+    let Some(authority) = rows.get(&AUTHORITIES, &rows.mount).await? else { return Ok(None) };
+    let Some(text) = authority.chain.first() else { return Ok(None) };
+    let pem = x509_parser::pem::parse_x509_pem(text.as_bytes()).ok().map(|(_, pem)| pem);
+    let begins = pem.and_then(|pem| Some(pem.parse_x509().ok()?.validity().not_before.timestamp()));
+    let life = authority.not_after_s.saturating_sub(begins.unwrap_or(0).unsigned_abs());
+    let state = match authority.not_after_s.checked_sub(now_s) {
+        None => "has expired".to_owned(),
+        Some(left) if left >= (life / 3).min(30 * 86_400) => return Ok(None),
+        Some(left) => format!("expires within {} days", left.div_ceil(86_400).max(1)),
+    };
+    Ok(Some(format!(
+        "has a certificate authority that {state}. Move to a new authority, and disable this mount"
+    )))
+}
+
 /// Whether a caller wants the private key too. The path says it.
 pub(super) fn is_exported(word: &str) -> Result<bool, Failure> {
     match word {

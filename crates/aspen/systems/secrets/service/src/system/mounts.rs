@@ -135,6 +135,18 @@ impl System {
         Ok(())
     }
 
+    /// What an operator must know about the mounts.
+    pub(crate) async fn warnings(&self, now_ms: u64) -> Result<Vec<String>, Failure> {
+        let mut warnings = Vec::new();
+        for (path, mount) in &self.view().await?.mounts.all {
+            for engine in self.engines.iter().filter(|engine| engine.kind() == mount.kind) {
+                let warning = engine.warning(&self.rows.of_mount(&mount.id), now_ms).await?;
+                warnings.extend(warning.map(|text| format!("the mount {path} {text}")));
+            }
+        }
+        Ok(warnings)
+    }
+
     async fn tune(
         &self,
         allowed: &Allowed<'_>,

@@ -181,13 +181,13 @@ mod tests {
     #[test]
     fn numbers_and_names_are_pinned() {
         let listed: Vec<_> = ErrorCode::ALL.iter().map(|c| (*c as u8, c.name())).collect();
-        assert_eq!(listed.len(), 22);
+        assert_eq!(listed.len(), 23);
         assert_eq!(listed[0], (1, "NOT_LEADER"));
         assert_eq!(listed[7], (8, "INVALID_REQUEST"));
         assert_eq!(listed[12], (13, "COMPACTED"));
         assert_eq!(listed[18], (19, "INTERNAL_ERROR"));
         assert_eq!(listed[20], (21, "AT_CAPACITY"));
-        assert_eq!(listed[21], (22, "DISK_FULL"));
+        assert_eq!(listed[21..], [(22, "DISK_FULL"), (23, "HANDING_OVER")]);
     }
 
     #[test]

@@ -27,6 +27,7 @@ use tokio::sync::Mutex;
 
 use self::removal::Removal;
 use crate::identity::random;
+use crate::status::ClusterAccess;
 
 /// An empty row for each member that is being removed, by its node id.
 pub(crate) const LEAVING: Table<Hex, Bytes> = Table::raw("leaving_members", "_sys:leaving/{}");
@@ -37,6 +38,7 @@ type Changed = Result<ClusterStateResult, ApiError>;
 #[derive(Clone)]
 pub(crate) struct Member {
     pub(crate) node: ClusterNode,
+    pub(crate) reach: ClusterAccess,
     pub(crate) monitor: Monitor,
     pub(crate) reconciler: Reconciler,
 }
@@ -78,13 +80,17 @@ impl MemberGuard for Guard {
         change: BoxFuture<'a, Changed>,
     ) -> BoxFuture<'a, Changed> {
         Box::pin(async move {
-            let (member, mut removal) = (self.member()?, self.removal.lock().await);
+            let member = self.member()?;
             if let Some(freeze) = &member.reconciler.conditions().freeze {
                 let text =
                     format!("not changed: {freeze}. End the freeze with `aspen-cli ice thaw`");
                 return Err(ApiError::new(ErrorCode::Forbidden, text));
             }
-            let mut what = proposal.what.clone();
+            // A new learner endangers nothing, and may take long to answer.
+            if proposal.voters.is_empty() && proposal.leaving.is_empty() {
+                return self.note(caller, proposal.what, change).await;
+            }
+            let (mut what, mut removal) = (proposal.what.clone(), self.removal.lock().await);
             if proposal.accepts_loss {
                 what.push_str(", by force");
             } else if proposal.leaving.is_empty() {

@@ -179,9 +179,9 @@ impl Parts {
         metrics.register(monitor.collector())?;
         let reach =
             ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
-        whole.begin(Cluster::new(reach, monitor.clone()));
+        whole.begin(Cluster::new(reach.clone(), monitor.clone()));
         let reconciler = host.reconciler().clone();
-        let member = Arc::new(Member { node: node.clone(), monitor, reconciler });
+        let member = Arc::new(Member { node: node.clone(), reach, monitor, reconciler });
         guard.begin(&member);
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;

@@ -94,21 +94,23 @@ impl Logs {
         }
     }
 
-    /// Notes for the audit what a caller has had this node do with a log, which its id may stand for.
+    /// Notes for the audit what a caller has had this node do with a log, which its id may stand for. `verb` is in
+    /// the present and in the past, and `rest` follows the name of the log.
     pub(crate) async fn audited<T>(
         &self,
         caller: NodeId,
-        (log, words): (&str, impl FnOnce(&str) -> String),
+        (verb, log, rest): ([&str; 2], &str, String),
         work: impl Future<Output = LogsResult<T>>,
     ) -> LogsResult<T> {
-        let words = words(&self.name_of(log).unwrap_or_else(|| log.to_owned()));
+        let name = self.name_of(log).unwrap_or_else(|| log.to_owned());
+        let [wish, deed] = verb.map(|verb| format!("{verb} the log {name}{rest}"));
         let done = work.await;
         let text = match &done {
-            Ok(_) => words,
+            Ok(_) => deed,
             Err(LogsError::NotFound { .. } | LogsError::Settings(_)) => return done,
-            Err(LogsError::Denied(_)) => format!("was refused: {words}"),
+            Err(LogsError::Denied(_)) => format!("was not allowed to {wish}"),
             // It may have happened in part.
-            Err(_) => format!("failed, or gave no answer: {words}"),
+            Err(_) => format!("tried to {wish}: it failed, or gave no answer"),
         };
         self.audit.iter().for_each(|audit| audit(caller, text.clone()));
         done

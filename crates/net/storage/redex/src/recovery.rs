@@ -115,7 +115,10 @@ impl Logs {
             let recover = Recover { log: name.to_owned(), from: from.0 };
             return self.ask_gate(gate, "recover", &recover).await;
         }
-        self.check_freeze("recover", name).await?;
+        // A thaw is an event of a system log, so that log must be able to continue first.
+        if !self.name_of(name).as_deref().unwrap_or(name).starts_with("sys/") {
+            self.check_freeze("recover", name).await?;
+        }
         let status = self.status(name).await?;
         if !status.needs_recovery() {
             let text = format!("the log {name} needs no recovery: enough of its replicas answer");

@@ -130,19 +130,20 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     let service = on(service, parts, "command", command, async |parts, caller, it: Command| {
         let team = parts.guard.teams.as_ref().and_then(|teams| teams(caller));
         let logs = parts.logs().for_team(team.as_deref());
-        let (log, before, after) = match it.clone() {
+        let (log, verb, rest) = match it.clone() {
             Command::Create { .. } => return logs.command(it).await,
-            Command::Remove { log } => (log, "removed", String::new()),
-            Command::Trim { log, before } => (log, "trimmed", format!(" before event {before}")),
+            Command::Remove { log } => (log, ["remove", "removed"], String::new()),
+            Command::Trim { log, before } => {
+                (log, ["trim", "trimmed"], format!(" before event {before}"))
+            }
             Command::SetReplicas { log, replicas } => {
-                (log, "set", format!(" to {replicas} replicas"))
+                (log, ["set", "set"], format!(" to {replicas} replicas"))
             }
             Command::Move { log, from, to } => {
-                (log, "moved", format!(" from {} to {}", NodeId(from), NodeId(to)))
+                (log, ["move", "moved"], format!(" from {} to {}", NodeId(from), NodeId(to)))
             }
         };
-        let words = |name: &str| format!("{before} the log {name}{after}");
-        logs.audited(caller, (&log, words), logs.command(it)).await
+        logs.audited(caller, (verb, &log, rest), logs.command(it)).await
     });
     let find = |guard: &Guard, caller, log: &String| {
         let may_read = guard.check_log(caller, log, Use::Read);
@@ -167,8 +168,8 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
         |guard: &Guard, caller, it: &Recover| guard.check_log(caller, &it.log, Use::Remove);
     let service = on(service, parts, "recover", recover, async |parts, caller, it: Recover| {
         let (logs, from) = (parts.logs(), NodeId(it.from));
-        let words = |name: &str| format!("recovered the log {name} from {from}");
-        logs.audited(caller, (&it.log, words), logs.recover(&it.log, from)).await
+        let words = (["recover", "recovered"], &*it.log, format!(" from {from}"));
+        logs.audited(caller, words, logs.recover(&it.log, from)).await
     });
     let following = parts.clone();
     service.server_stream("follow", move |context: CallContext, follow: Follow, mut pages| {

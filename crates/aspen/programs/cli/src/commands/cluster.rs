@@ -13,17 +13,18 @@ mod verdict;
 use std::collections::BTreeSet;
 
 use aspen_api::cluster::{
-    AddPeer, GetClusterTicket, GetHealth, GetMetrics, GetRaftMetrics, InitCluster, TransferLeader,
-    TriggerSnapshot,
+    AddPeer, GetClusterTicket, GetHealth, GetMembers, GetMetrics, GetRaftMetrics, InitCluster,
+    TransferLeader, TriggerSnapshot, member_name,
 };
 use aspen_client::Client;
 use net_commands::Printer;
 use serde_json::json;
+use tokio::time::timeout;
 
 pub(crate) use self::args::{ClusterArguments, ClusterCommand};
 use self::change::Changer;
 use self::health::{health, metrics};
-use self::members::{find, known_members};
+use self::members::{SIGN_OF_LIFE, find, known_members};
 use self::one_node::ask;
 use self::status::{changed, status};
 use crate::outcome::{Failure, Outcome};
@@ -53,9 +54,12 @@ pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<
         ClusterCommand::Health { node: None, without } => {
             verdict::health(client, &without, printer).await
         }
-        ClusterCommand::Health { node, .. } => {
+        ClusterCommand::Health { node: Some(node), .. } => {
             let told = ask(client, node, GetHealth {}).await?;
-            Ok(health(&told, &known_members(client).await?.name(told.raft_node_id)))
+            // The names of the members need a token and a cluster.
+            let members = timeout(SIGN_OF_LIFE, client.send(GetMembers { asker: None })).await;
+            let machines = members.ok().and_then(Result::ok).map(|it| it.machines);
+            Ok(health(&told, &member_name(told.raft_node_id, &machines.unwrap_or_default())))
         }
         ClusterCommand::Lost => verdict::lost(client, printer).await,
         ClusterCommand::Metrics { of } => {

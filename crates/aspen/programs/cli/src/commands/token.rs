@@ -5,6 +5,7 @@ mod revoke_key;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::cluster::member_name;
 use aspen_api::cluster::{ListTokenKeys, TokenKey};
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::Client;
@@ -18,6 +19,7 @@ use net_types::UnixMillis;
 use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
+use super::cluster::members::known_members;
 use crate::commands::job::show::table;
 use crate::outcome::{Failure, Outcome};
 use crate::token::token_from;
@@ -288,10 +290,16 @@ async fn keys(client: &Client) -> Result<Outcome, Failure> {
             "added_ms": key.added_ms,
         })
     });
-    let mut rows = Table::new(&["NODE", "STATE", "ADDED", "KEY"]);
+    let machines = known_members(client).await.map(|told| told.machines).unwrap_or_default();
+    let mut rows = Table::new(&["MACHINE", "STATE", "ADDED", "KEY"]);
     for key in &keys {
         let added = date(key.added_ms / 1_000);
-        rows.row([key.node_id.to_string(), state(key).to_owned(), added, key.key.to_string()]);
+        rows.row([
+            member_name(key.node_id, &machines),
+            state(key).to_owned(),
+            added,
+            key.key.to_string(),
+        ]);
     }
     Ok(table(json!({ "count": keys.len(), "keys": json.collect::<Vec<_>>() }), &rows, "no keys"))
 }

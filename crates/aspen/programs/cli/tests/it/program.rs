@@ -173,9 +173,9 @@ fn a_change_of_the_members_whose_answer_was_lost_is_told_as_it_stands() {
     for (command, made, open) in [
         (&["add-learner", "--node-id", "4", "--addr", &addr][..], &[1, 4][..], &[1][..]),
         (&["promote", "4", "--replace-node", "2"], &[1, 4], &[1, 2, 4]),
-        (&["change-membership", "1", "--force"], &[1], &[1, 2]),
-        (&["remove-learner", "4"], &[1], &[1, 4]),
-        (&["expunge", "4", "--force"], &[1], &[1, 4]),
+        (&["change-membership", "1"], &[1], &[1, 2]),
+        (&["remove", "4"], &[1], &[1, 4]),
+        (&["expunge", "4", "--force", "--yes"], &[1], &[1, 4]),
     ] {
         let command = [&["cluster"], command].concat();
         member.know(made);

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::cluster::ClusterMember;
+use aspen_api::cluster::{ClusterMember, Ping};
 use aspen_api::kv::{Lifetime, WriteOperation};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
 use aspen_cluster::Proposal;
@@ -102,9 +102,13 @@ impl Member {
         members: &[ClusterMember],
     ) -> (Vec<ClusterMember>, Vec<ClusterMember>) {
         let mut asked = JoinSet::new();
-        for member in members.iter().map(node_id) {
-            let monitor = self.monitor.clone();
-            asked.spawn(async move { monitor.handover(member).await.map(|_| member) });
+        for member in members.iter().cloned() {
+            let reach = self.reach.clone();
+            asked.spawn(async move {
+                // One lost request must not make a member count as dead.
+                let answers = async || reach.ask(&member, Ping {}).await.is_ok();
+                (answers().await || answers().await).then(|| node_id(&member))
+            });
         }
         let answering: Vec<_> = asked.join_all().await.into_iter().flatten().collect();
         members.iter().cloned().partition(|member| answering.contains(&node_id(member)))

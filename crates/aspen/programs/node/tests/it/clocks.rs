@@ -103,7 +103,7 @@ fn a_leader_whose_clock_is_a_day_ahead_starts_and_stops_no_work_and_is_named() {
     clock.set("+1d");
     let named =
         until("the odd clock", || Some(health()).filter(|text| text.contains("24 h ahead")));
-    assert!(named.contains("the clock of node 1 "), "{named}");
+    assert!(named.contains("/1 is 24 h ahead"), "{named}");
     runs_again();
     assert_eq!(days_until(&run(&cli, "job schedule show s")["next_ms"]), 0);
     let own = Cli::with(&only(&first));
@@ -204,7 +204,7 @@ fn a_member_that_cannot_tell_the_time_issues_no_token_that_lasts_too_long() {
     let first = clock.start(&data, &flags);
     until("the two clocks", || {
         let ran = Cli::with(&only(&first)).run(&["cluster", "health"]);
-        format!("{}{}", ran.text(), ran.stderr).contains("the clock of node").then_some(())
+        format!("{}{}", ran.text(), ran.stderr).contains("the clock of ").then_some(())
     });
     let vault = |node: &Node, verb, token: &str, more: &[&str]| {
         let url = format!("http://{}/v1/auth/token/{verb}", node.field("http"));

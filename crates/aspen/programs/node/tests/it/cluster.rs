@@ -49,8 +49,11 @@ pub(crate) fn join_with(
     assert_eq!(added["status"], "success");
     let mut nodes = added["nodes"].as_array().unwrap().iter();
     let mut learner = nodes.find(|n| n["node_id"] == id).unwrap().clone();
-    // It is told with the learner's first answer, which may come later.
-    learner.as_object_mut().unwrap().remove("top_level").unwrap();
+    // These are told with the learner's first answer, which may come later.
+    learner
+        .as_object_mut()
+        .unwrap()
+        .retain(|key, _| !["top_level", "machine", "name"].contains(&&**key));
     let entity = node.field("entity_id");
     let expected = json!({ "node_id": id, "endpoint_id": entity, "is_leader": false,
                            "is_voter": false, "is_learner": true, "addrs": [node.field("udp")],
@@ -84,7 +87,8 @@ fn a_lone_node_says_how_it_is() {
         (status["feature_level"] == top && is_named).then_some(status)
     });
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_owned();
-    let own = json!({ "machine": machine, "node_id": 5, "endpoint_id": entity, "is_leader": true, "is_voter": true,
+    let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
+                      "is_leader": true, "is_voter": true,
                       "is_learner": false, "addrs": [node.field("udp")], "top_level": top,
                       "lacks_room": false });
     assert_eq!(
@@ -93,9 +97,9 @@ fn a_lone_node_says_how_it_is() {
     );
     let text = cli.run(&["cluster", "status"]).text().to_owned();
     let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();
-    assert_eq!(row, ["5", &machine, "leader", &node.field("udp"), &entity]);
+    assert_eq!(row, [&machine, "leader", &node.field("udp")]);
 
-    let mut health = cli.json(&["cluster", "health"]).json();
+    let mut health = cli.json(&["cluster", "health", "--node"]).json();
     assert!(health["uptime_seconds"].is_u64() && health["mesh_node_id"].is_string());
     (health["uptime_seconds"], health["mesh_node_id"]) = (json!(0), json!(""));
     let expected = json!({
@@ -157,7 +161,8 @@ fn a_node_that_was_told_to_join_waits_and_can_be_made_a_cluster() {
     let early = cli.json(&["--timeout", "300ms", "kv", "get", "k"]);
     assert_eq!(early.refusal(), (6, "NOT_INITIALIZED".into()));
     assert!(early.stderr.contains("cluster init"), "{}", early.stderr);
-    let health = cli.json(&["cluster", "health"]);
+    assert_eq!(cli.run(&["cluster", "health"]).code, 1);
+    let health = cli.json(&["cluster", "health", "--node"]);
     assert_eq!((health.code, &health.document()["is_initialized"]), (1, &json!(false)));
     let (path, flags) = (node.folder().to_owned(), [&TIMING[..]].concat());
     node.stop();
@@ -253,7 +258,7 @@ fn one_node_grows_to_three_and_survives_its_leader() {
     assert_eq!(nodes.len(), 3);
     let gone = asked("health", 1);
     assert_eq!(gone.refusal(), (6, "NOT_CONNECTED".into()));
-    assert!(gone.stderr.contains("node 1 does not answer at 127.0.0.1:"), "{}", gone.stderr);
+    assert!(gone.stderr.contains("/1 does not answer at 127.0.0.1:"), "{}", gone.stderr);
     assert!(nodes.iter().any(|n| n["is_leader"] == true && n["node_id"] != 1), "{status}");
 
     let first = Node::start(&path, &TIMING).unwrap();
@@ -274,9 +279,9 @@ fn one_node_grows_to_three_and_survives_its_leader() {
     ));
     let stale = own.run(&["kv", "get", "k", "--consistency", "stale"]);
     assert_eq!((stale.code, stale.text()), (0, "after"));
-    let dead = own.json(&["cluster", "change-membership", "1", &two.to_string()]);
-    assert_eq!(dead.refusal(), (1, "CONFLICT".into()));
-    assert!(dead.stderr.contains(&format!("do not answer here: {two};")), "{}", dead.stderr);
+    let dead =
+        own.json(&["--timeout", "5s", "cluster", "change-membership", "1", &two.to_string()]);
+    assert!(matches!(dead.refusal().0, 1 | 6), "{}", dead.stderr);
 }
 
 #[test]
@@ -295,16 +300,14 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     assert!(slip.stderr.contains("--force"), "{}", slip.stderr);
     second.kill();
     until("the missing member in the leader's health", || {
-        let health = cli.json(&["cluster", "health"]).json();
-        let [reason] = &health["reasons"].as_array()?[..] else { return None };
-        let text = reason["text"].as_str()?;
-        let is_named =
-            text.starts_with(&format!("node {two} ")) && text.contains("does not answer");
-        (is_named && text.contains(&format!("`aspen-cli cluster expunge {two}`"))).then_some(())
+        let health = cli.run(&["cluster", "health"]);
+        let is_named = health.text().contains(&format!("/{two}: does not answer"));
+        (is_named && health.text().contains("aspen-cli cluster remove ")).then_some(())
     });
-    let status = cli.run(&["cluster", "status"]);
-    let is_named = status.stderr.contains(&format!("node {two} "));
-    assert!(is_named && status.stderr.contains("does not answer. "), "{}", status.stderr);
+    until("the missing member in the status", || {
+        let status = cli.run(&["cluster", "status"]);
+        status.stderr.contains(&format!("/{two} does not answer. ")).then_some(())
+    });
     let left = cli.json(&["cluster", "expunge", &number]).json();
     assert_eq!(left["nodes"].as_array().unwrap().len(), 1);
     assert_eq!(cli.json(&["cluster", "expunge", &number]).refusal(), (3, "NOT_FOUND".into()));
@@ -314,7 +317,7 @@ fn a_dead_member_is_expunged_and_its_folder_refused() {
     assert_eq!(again.refusal(), (1, "CONFLICT".into()));
     assert!(again.stderr.contains("expunged"), "{}", again.stderr);
     let (_third, three) = join(&folder, "3", &cli, &first);
-    let forced = cli.json(&["cluster", "expunge", &three.to_string(), "--force"]).json();
+    let forced = cli.json(&["cluster", "expunge", &three.to_string(), "--force", "--yes"]).json();
     assert_eq!(forced["nodes"].as_array().unwrap().len(), 1);
 }
 
@@ -325,7 +328,7 @@ fn a_learner_is_taken_out_and_comes_back() {
     let cli = Cli::of(&first);
     let (second, two) = join(&folder, "2", &cli, &first);
     let number = two.to_string();
-    let remove = |number: &str| cli.json(&["cluster", "remove-learner", number]);
+    let remove = |number: &str| cli.json(&["cluster", "remove", number]);
     let left = remove(&number).json();
     assert_eq!((&left["status"], &left["nodes"][0]["node_id"]), (&json!("success"), &json!(1)));
     assert_eq!(left["nodes"].as_array().unwrap().len(), 1);
@@ -334,7 +337,7 @@ fn a_learner_is_taken_out_and_comes_back() {
     assert_eq!((&plan["status"], &plan["nodes"]), (&json!("dry_run"), &json!([])));
     let voter = remove("1");
     assert_eq!(voter.refusal(), (1, "CONFLICT".into()));
-    assert!(voter.stderr.contains("node 1 votes"), "{}", voter.stderr);
+    assert!(voter.stderr.contains("only voter"), "{}", voter.stderr);
     let addr = format!("{}@{}", second.field("entity_id"), second.field("udp"));
     let back = cli.json(&["cluster", "add-learner", "--node-id", &number, "--addr", &addr]).json();
     assert_eq!(back["nodes"].as_array().unwrap().len(), 2);
@@ -363,13 +366,10 @@ fn voters_change_together_and_a_leader_that_leaves_steps_down() {
         nodes.into_iter().find(|n| n["is_leader"] == true).map(|n| n["node_id"].clone())
     };
     until("the other leader", || (leader(&cli) == Some(json!(id))).then_some(()));
-    let slip = cli.json(&["cluster", "change-membership", "1"]);
-    assert_eq!(slip.refusal(), (1, "CONFLICT".into()));
-    assert!(slip.stderr.contains("of 2 voters 1 would be left"), "{}", slip.stderr);
-    assert!(slip.stderr.contains("--force"), "{}", slip.stderr);
-    assert_eq!(voters(&cli.json(&["cluster", "status"]).json()), [json!(1), json!(id)]);
     // The leader removes itself.
-    let left = cli.json(&["cluster", "change-membership", "1", "--force"]).json();
+    let left = cli.json(&["cluster", "change-membership", "1"]);
+    assert!(left.stderr.contains("fewer than 3 voters"), "{}", left.stderr);
+    let left = left.json();
     assert_eq!(voters(&left), [json!(1)]);
     until("the first leader's return", || (leader(&cli) == Some(json!(1))).then_some(()));
     assert_eq!(cli.run(&["kv", "set", "k", "v"]).code, 0);

@@ -137,7 +137,7 @@ fn a_folder_that_lacks_a_part_or_has_an_older_one_is_refused() {
 
 /// The reasons that a node gives for its health.
 fn reasons(node: &Node) -> String {
-    Cli::with(&only(node)).json(&["cluster", "health"]).document()["reasons"].to_string()
+    Cli::with(&only(node)).json(&["cluster", "health", "--node"]).document()["reasons"].to_string()
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_member_that_comes_back_with_an_older_folder_is_refused_and_named() {
     assert_eq!(status.code(), Some(1), "{said}");
     assert!(said.contains("older data folder"), "{said}");
     assert!(said.contains(&format!("cluster expunge {id}")), "{said}");
-    let named = format!("node {id} came back at");
+    let named = format!("{id} came back at");
     until("the leader's word of it", || reasons(&first).contains(&named).then_some(()));
     until("another member's word of it", || reasons(&third).contains(&named).then_some(()));
     // Each start of the old folder counts, as one of the newest would.
@@ -206,7 +206,7 @@ fn copy_is_refused(is_copied_while_it_runs: bool) {
     };
     put(&cli, "a/", 10);
     until("the member's health", || {
-        (Cli::of(&third).json(&["cluster", "health"]).code == 0).then_some(())
+        (Cli::of(&third).json(&["cluster", "health", "--node"]).code == 0).then_some(())
     });
     let port = free_udp_port();
     let second_self =

@@ -192,8 +192,7 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
     let (cli, ids) = (Cli::of(&second), [&second, &third].map(|node| node.field("node_id")));
     first.kill();
     until("the removal", || {
-        (cli.run(&["cluster", "change-membership", "--force", &ids[0], &ids[1]]).code == 0)
-            .then_some(())
+        (cli.run(&["cluster", "change-membership", &ids[0], &ids[1]]).code == 0).then_some(())
     });
     until("a push after the removal", || can_push(&unlisted).then_some(()));
     assert!(can_push(&alice) && can_push(&bob[0]));

@@ -529,7 +529,7 @@ fn events_arrive_in_order_for_each_key_although_the_leader_dies() {
     receiver.requests("keys", 204).iter().for_each(|request| assert_signed(request, &secret));
     shown(&cli, "keys", "/deliveries", json!({ "pending": 0, "delivered": 100, "failed": 0 }));
 
-    run(&cli, &["cluster", "change-membership", "--force", &two.to_string(), &three.to_string()]);
+    run(&cli, &["cluster", "change-membership", &two.to_string(), &three.to_string()]);
     let of_type = |kind: &str| -> Vec<Value> {
         let events =
             receiver.events("members", 0).into_iter().filter(|event| event["type"] == kind);

@@ -55,7 +55,7 @@ fn a_node_that_was_replaced_says_so_and_can_be_expunged() {
     assert!(text.stderr.contains("was removed from the cluster"), "{}", text.stderr);
     let health = of_first.run(&["cluster", "health"]);
     assert_ne!(health.code, 0);
-    assert!(health.text().contains("node 1 was removed from the cluster"), "{}", health.text());
+    assert!(health.text().contains("was removed from the cluster"), "{}", health.text());
 
     let addr = format!("{}@{}", first.field("entity_id"), first.field("udp"));
     let expunge = ["cluster", "expunge", "1"];
@@ -87,7 +87,7 @@ fn a_leader_that_is_replaced_hands_over_first() {
 }
 
 #[test]
-fn the_only_member_with_a_blob_is_not_replaced_by_mistake() {
+fn the_only_member_with_a_blob_hands_it_over_before_it_is_replaced() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &["--node-id", "1"]);
     let cli = Cli::of(&first);
@@ -97,10 +97,8 @@ fn the_only_member_with_a_blob_is_not_replaced_by_mistake() {
     );
     let others = ["2", "3", "4"].map(|name| join(&folder, name, &cli, &first));
     let ids = others.each_ref().map(|(_, id)| id.to_string());
-    // On a busy machine, the new members may first count as silent.
-    until("the refusal", || {
-        let refused = cli.run(&["cluster", "change-membership", &ids[0], &ids[1], &ids[2]]);
-        assert_eq!(refused.code, 1, "{}", refused.stderr);
-        refused.stderr.contains("would be lost with the nodes that leave").then_some(())
-    });
+    let replaced = cli.run(&["cluster", "change-membership", &ids[0], &ids[1], &ids[2]]);
+    assert_eq!(replaced.code, 0, "{}", replaced.stderr);
+    first.kill();
+    assert_eq!(Cli::of(&others[0].0).run(&["blob", "get", "one"]).text(), "copy");
 }

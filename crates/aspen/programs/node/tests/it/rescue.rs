@@ -187,7 +187,7 @@ fn the_last_member_continues_alone_and_grows_again() {
 
     let given_up = Node::start(&given_up, &TIMING).unwrap();
     until("word of the node that was given up", || {
-        let health = cli.json(&["cluster", "health"]).json().to_string();
+        let health = cli.json(&["cluster", "health"]).document().to_string();
         health.contains("node 1 of another cluster").then_some(())
     });
     drop(given_up);

@@ -154,6 +154,6 @@ fn an_object_whose_contents_are_lost_is_an_error_before_the_answer_begins() {
         }
     }
     run("try: s3.get_object(Bucket='films', Key='a')\n\
-         except ClientError as error: assert error.response['ResponseMetadata']['HTTPStatusCode'] == 500\n\
+         except ClientError as error: assert error.response['ResponseMetadata']['HTTPStatusCode'] == 410\n\
          else: raise AssertionError('an answer without contents')");
 }

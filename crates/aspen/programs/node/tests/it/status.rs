@@ -125,7 +125,7 @@ fn every_node_tells_who_leads_and_who_is_silent() {
         until("three members that are up", || {
             let report = report(node, "");
             let summary = report["summary"].as_str()?;
-            summary.starts_with("3 of 3 nodes are up, node 1 ").then_some(())
+            (summary.starts_with("3 of 3 nodes are up, ") && summary.contains("/1 ")).then_some(())
         });
     }
     let lost: u64 = third.field("node_id").parse().unwrap();
@@ -143,7 +143,7 @@ fn every_node_tells_who_leads_and_who_is_silent() {
     }
     let top = until("the advice in a terminal", || {
         let top = Cli::of(&first).run(&["top", "--once"]);
-        top.text().contains("aspen-cli cluster expunge").then_some(top)
+        top.text().contains("aspen-cli cluster remove").then_some(top)
     });
     assert!(top.text().contains("SILENT") && top.text().contains("LATENCY"), "{}", top.text());
     let json = Cli::of(&second).json(&["top"]).json();

@@ -140,7 +140,7 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     let (node, two) = join_with(&folder, "2", &Cli::of(&first), &first, &flags, &as_thief);
     let admin = signed(&folder, &node, "admin");
     assert_eq!(vault(&node, first_root.trim(), "auth/token/lookup-self", &[]).0, 200);
-    run(&first, &stolen, &format!("cluster change-membership {two} --force"));
+    run(&first, &stolen, &format!("cluster change-membership {two}"));
     until("the second node to lead alone", || {
         let nodes = run(&node, &admin, "cluster status")["nodes"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())
@@ -212,7 +212,7 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     let (key, as_thief) = (first.field("entity_id"), ["--token", stolen.as_str()]);
     let (node, two) = join_with(&folder, "2", &cli, &first, &[GUARD], &as_thief);
     let admin = signed(&folder, &node, "admin");
-    run(&first, &stolen, &format!("cluster change-membership {two} --force"));
+    run(&first, &stolen, &format!("cluster change-membership {two}"));
     until("the second node to lead alone", || {
         let nodes = run(&node, &admin, "cluster status")["nodes"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())

@@ -133,7 +133,7 @@ fn without_a_majority_callers_hear_at_once_who_is_silent() {
     let read = cli.json(&["--timeout", "1h", "kv", "get", "k"]);
     assert_eq!(read.refusal(), (6, "NO_QUORUM".into()));
     for (id, addr) in silent {
-        let text = format!("node {id} at {addr} for ");
+        let text = format!("/{id} at {addr} for ");
         assert!(read.stderr.contains(&text), "{}", read.stderr);
     }
     let write = cli.json(&["--timeout", "1h", "kv", "set", "k", "v"]);
@@ -143,7 +143,7 @@ fn without_a_majority_callers_hear_at_once_who_is_silent() {
     for body in [readable.1, writable.1] {
         assert!(body.contains("2 of 3 voters do not answer"), "{body}");
     }
-    let health = cli.json(&["cluster", "health"]);
+    let health = cli.json(&["cluster", "health", "--node"]);
     assert_ne!(health.code, 0);
     let health = health.document();
     assert_eq!((&health["is_alive"], &health["is_writable"]), (&json!(true), &json!(false)));

@@ -50,7 +50,7 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
     let revoke = ["token", "revoke-key", &old_key, "--keep-before", "now", "--yes"];
     assert_eq!(with(&first, &admin, &revoke).refusal(), (1, "CONFLICT".into()), "a member");
 
-    with(&first, &root, &["cluster", "change-membership", &two.to_string(), "--force"]).json();
+    with(&first, &root, &["cluster", "change-membership", &two.to_string()]).json();
     until("the second node to lead alone", || {
         let nodes = with(&second, &admin, &["cluster", "status"]).json()["nodes"].take();
         (nodes.as_array().unwrap().len() == 1 && nodes[0]["is_leader"] == true).then_some(())

@@ -109,7 +109,7 @@ fn a_guarded_node_serves_nobody_without_a_token() {
     assert_eq!(refused.refusal(), (5, "UNAUTHORIZED".into()));
     assert!(refused.stderr.contains("ASPEN_TOKEN"), "{}", refused.stderr);
     assert_eq!(cli.json(&["cluster", "status"]).refusal(), (5, "UNAUTHORIZED".into()));
-    assert_eq!(cli.run(&["cluster", "health"]).code, 0, "health is for everybody");
+    assert_eq!(cli.run(&["cluster", "health", "--node"]).code, 0, "it needs no token");
     assert_eq!(cli.run(&["--token", &root, "kv", "set", "k", "v"]).code, 0);
     assert_eq!(cli.run(&["--token", &root, "kv", "set", "_sys:own", "v"]).code, 0);
     let key = key_file(&node);

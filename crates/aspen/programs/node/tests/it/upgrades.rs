@@ -62,7 +62,7 @@ fn the_level_rises_when_the_last_member_is_upgraded_and_not_before() {
     let second = start(&path("2"), 1, &[]);
     until("status naming the members that hold the step back", || {
         let (_, note) = status(&Cli::of(&third));
-        let names = |id: &str| note.contains(&format!("node {id} understands level 1"));
+        let names = |id: &str| note.contains(&format!("/{id} understands level 1"));
         (names("1") && names(&two) && !names(&three)).then_some(())
     });
     assert_eq!(level(&cli), 1);

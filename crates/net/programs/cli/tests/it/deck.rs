@@ -47,7 +47,7 @@ fn the_deck_shows_a_node_that_dies_while_its_page_is_open() {
     terminal.shows(&["[1 Nodes] 2  3  4  5", &last, "silent"]);
     terminal.resize(80, 24);
     terminal.press(&["4"]);
-    terminal.shows(&["1 failure · 3 nodes, 1 away", "answer", "net-mesh node start"]);
+    terminal.shows(&["degraded: ", "3 nodes, 1 away", "answer", "net-mesh node start"]);
     terminal.press(&["2"]);
     terminal.shows(&["counter", "running"]);
     terminal.press(&["q"]);

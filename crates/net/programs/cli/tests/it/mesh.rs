@@ -26,7 +26,7 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
     let via = ["--node", "first", "ping", &third.node, "--via", &second.node, "--count", "2"];
     assert_eq!(answer(folder, &via)["received"], 2);
     let health = answer(folder, &["--node", &second.place, "node", "health"]);
-    assert_eq!(health["ok"], true);
+    assert_eq!(health["status"], "healthy");
     let bench = answer(folder, &["--node", "first", "bench", &third.node, "--time", "50ms"]);
     assert!(bench["calls_per_s"].as_u64().unwrap() > 0);
 }
@@ -156,9 +156,9 @@ fn a_node_that_reaches_none_that_it_joins_is_not_well_and_counts_no_one_who_asks
     let health = ask(&["--node", "second", "node", "health"]);
     assert_eq!(health.status.code(), Some(1));
     let health: serde_json::Value = serde_json::from_slice(&health.stdout).unwrap();
-    assert!(health["faults"][0].as_str().unwrap().contains(&first.place));
-    assert_eq!(health["peers"], 0);
-    assert_eq!(answer(folder, &["--node", "first", "node", "health"])["ok"], true);
+    assert!(health["faults"][0]["text"].as_str().unwrap().contains(&first.place));
+    assert_eq!(health["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(answer(folder, &["--node", "first", "node", "health"])["status"], "healthy");
 }
 
 #[test]
@@ -209,9 +209,10 @@ fn a_mesh_changes_its_secret_and_excludes_a_machine() {
     // The other nodes are named too, until they have shown the new secret. Each call waits a while for that.
     let refusal =
         || String::from_utf8(run(&home, &["secret", "rotate", "--finish"]).stderr).unwrap();
-    let is_settled = |text: &String| !text.contains(&first.node) && !text.contains(&second.node);
+    let names = |text: &str, node: &Running| text.contains(&format!("/{}", &node.node[..4]));
+    let is_settled = |text: &String| !names(text, &first) && !names(text, &second);
     let text = std::iter::repeat_with(refusal).take(10).find(is_settled);
-    assert!(text.as_ref().is_some_and(|text| text.contains(&third.node)), "{text:?}");
+    assert!(text.as_ref().is_some_and(|text| names(text, &third)), "{text:?}");
     for folder in [&home, friend.path()] {
         answer(folder, &["secret", "rotate", "--finish", "--force"]);
     }

@@ -209,7 +209,8 @@ fn system_logs_refuse_removal_trimming_and_junk() {
     }
     answer(folder, &["--node", "1", "log", "create", "new"]);
     let all = audit(folder, &[]);
-    let all: Vec<_> = all.iter().map(|entry| entry["what"].as_str().unwrap()).collect();
+    let all = all.iter().map(|entry| entry["what"].as_str().unwrap());
+    let all: Vec<_> = all.filter(|what| !what.starts_with("was not allowed to ")).collect();
     assert_eq!(all, ["created the daemon counter", "thaw the mesh"]);
 }
 
@@ -245,11 +246,14 @@ fn a_freeze_stops_changes_through_every_node() {
         fails(folder, "2", &[&["--timeout", "1s"], args].concat(), 7, "waited for 1s");
     }
     // What the error says helps, and a new node reads the recovered log.
-    answer(folder, &["--node", "2", "log", "recover", "--all", "--yes"]);
+    // The freeze lets only the system logs continue.
+    let recover = ["log", "recover", "--all", "--yes"];
+    fails(folder, "2", &recover, 5, "net-mesh ice thaw");
     nodes.push(Some(start(folder, 3, &nodes)));
     wait_for(|| faults(folder, "3").contains("bad deploy"));
     answer(folder, &["--node", "2", "ice", "thaw"]);
     wait_for(|| ["2", "3"].iter().all(|node| !faults(folder, node).contains("frozen")));
+    answer(folder, &[&["--node", "2"], &recover[..]].concat());
 
     // A node that starts alone remembers the freeze.
     nodes.clear();
@@ -265,7 +269,8 @@ fn a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
     let mut nodes = nodes(folder, 1);
     answer(folder, &["--node", "0", "daemon", "run", COUNTER, "--input", "clicks"]);
     says(folder, "0", &["admin", "cordon"]);
-    let enter = ["admin", "enter-maintenance", "--drain-for", "1s"];
+    fails(folder, "0", &["admin", "enter-maintenance"], 1, "could not be read (clicks");
+    let enter = ["admin", "enter-maintenance", "--drain-for", "1s", "--force"];
     let failed = fails(folder, "0", &enter, 7, "daemon counter: no other node runs daemons");
     let said = String::from_utf8_lossy(&failed.stderr);
     assert!(said.contains("log clicks: this node has the only replica"), "{said}");

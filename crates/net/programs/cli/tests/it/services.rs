@@ -46,7 +46,7 @@ fn health_names_nodes_that_are_too_old_to_share_logs() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let running = Running::start(folder, "first", None);
-    assert_eq!(answer(folder, &["node", "health"])["ok"], true);
+    assert_eq!(answer(folder, &["node", "health"])["status"], "healthy");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(join(folder, &running));
     let older = node.service("net.storage").unary("logs", async |_, (): ()| Ok(()));
@@ -54,11 +54,11 @@ fn health_names_nodes_that_are_too_old_to_share_logs() {
     let health = loop {
         let output = run(folder, &["node", "health"]);
         let health: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-        if health["ok"] == false {
+        if health["status"] != "healthy" {
             break health;
         }
     };
-    let fault = health["faults"][0].as_str().unwrap();
+    let fault = health["faults"][0]["text"].as_str().unwrap();
     assert!(
         fault.contains("older version") && fault.contains(&node.node_id().to_string()),
         "{fault}"

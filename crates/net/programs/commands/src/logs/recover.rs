@@ -132,6 +132,11 @@ async fn all(
     }
     printer.table(&rows.into(), COLUMNS)?;
     let Some(exit) = failures.first().map(|failure| failure.exit) else { return Ok(()) };
+    // A freeze refuses them all for the same reason.
+    if exit == Exit::Denied {
+        let text = format!("{} logs were not recovered: {}", failures.len(), failures[0].message);
+        return Err(Failure::new(exit, text));
+    }
     failures.iter().for_each(|failure| printer.note(&failure.message));
     Err(Failure::new(
         exit,

@@ -1,9 +1,11 @@
 //! What keys do.
 
 use net_deck::{Id, Leave, press};
+use net_health::{Fault, Status};
+use net_host::activity::Overview;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-use crate::fixtures::{NOW_MS, daemon, keys, large, model, screen, small};
+use crate::fixtures::{NOW_MS, daemon, keys, large, model, screen, small, verdict};
 
 /// The selected line.
 fn selected(model: &mut net_deck::Model) -> String {
@@ -37,7 +39,8 @@ fn a_selection_stays_on_its_thing() {
 
 #[test]
 fn the_selected_row_is_always_on_the_screen() {
-    let mut model = model(large());
+    let fault = |n| Fault::new(Status::Degraded, "logs", format!("fault {n}"));
+    let mut model = model(Overview { verdict: verdict((0..40).map(fault).collect()), ..large() });
     keys(&mut model, "2");
     for moves in ["G", "^^^", "g", "     ", "v", "kkkk", "j"] {
         keys(&mut model, moves);

@@ -135,7 +135,7 @@ fn the_first_line_says_what_is_urgent() {
 
 #[test]
 fn empty_lists_say_what_to_type() {
-    let mut model = model(Overview::default());
+    let mut model = model(Overview { verdict: verdict(Vec::new()), ..Overview::default() });
     for (view, expected) in
         [("2", "net-mesh daemon run"), ("3", "net-mesh log append"), ("4", "Nothing")]
     {

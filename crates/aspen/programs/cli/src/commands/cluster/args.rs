@@ -65,9 +65,10 @@ Examples:
         /// List only what would stop or be at risk without this member. May be repeated
         #[arg(long, value_name = "MACHINE")]
         without: Vec<String>,
-        /// Check only whether this member serves reads and writes
+        /// Check only whether this member serves reads and writes. Without a name: the first node of the ticket
+        /// that answers, and no token is needed
         #[arg(long, value_name = "MACHINE", conflicts_with = "without")]
-        node: Option<String>,
+        node: Option<Option<String>>,
     },
     /// List the objects, repositories, values and logs that have no good copy. Exit code 1 if there are any.
     #[command(

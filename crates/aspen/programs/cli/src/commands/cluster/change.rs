@@ -16,7 +16,7 @@ use clap::Args;
 use net_commands::input::confirm;
 use net_commands::{Printer, aborted_by_signal, say};
 use net_console::Countdown;
-use net_health::Status;
+use net_health::{Fault, Names, Status, Verdict};
 use net_types::PeerAddr;
 use tokio::time::{sleep, timeout};
 
@@ -126,7 +126,7 @@ impl<'c> Changer<'c> {
         name: &str,
         options: LeaveOptions,
     ) -> Result<Outcome, Failure> {
-        let node_id = member(&self.before, name)?.node_id;
+        let node_id = self.leaver(name, options)?;
         if let Some(shown) = self.prepare(&self.without(node_id), options).await? {
             return Ok(shown);
         }
@@ -139,7 +139,7 @@ impl<'c> Changer<'c> {
         name: &str,
         options: LeaveOptions,
     ) -> Result<Outcome, Failure> {
-        let node_id = find(&self.before, name)?;
+        let node_id = self.leaver(name, options)?;
         // A slip of the hand cannot be undone. The cluster refuses to expunge its leader in any case.
         if let Some(found) =
             member(&self.before, name).ok().filter(|it| !it.is_leader && !options.force)
@@ -155,14 +155,19 @@ impl<'c> Changer<'c> {
             );
             return Err(Failure { exit: Exit::Failed, code: "CONFLICT", message });
         }
-        if options.dry_run {
-            member(&self.before, name)?;
-        }
         if let Some(shown) = self.prepare(&self.without(node_id), options).await? {
             return Ok(shown);
         }
         let request = ExpungeNode { node_id, accepts_loss: options.force };
         Ok(self.make(request, |nodes| role(nodes, node_id).is_none()).await?.and_note(KEY_STAYS))
+    }
+
+    /// The cluster judges a number that is unknown here: it may be that of a former member.
+    fn leaver(&self, name: &str, options: LeaveOptions) -> Result<MemberId, Failure> {
+        match options.dry_run {
+            true => Ok(member(&self.before, name)?.node_id),
+            false => find(&self.before, name),
+        }
     }
 
     fn without(&self, id: MemberId) -> ClusterStateResult {
@@ -184,7 +189,13 @@ impl<'c> Changer<'c> {
     ) -> Result<Option<Outcome>, Failure> {
         let leaving = self.leaving(after);
         if options.force && !leaving.is_empty() {
-            let verdict = verdict::ask(self.client, (&leaving, true), self.printer).await?;
+            let verdict = verdict::ask(self.client, (&leaving, true), self.printer).await;
+            // Force is for the times when little works.
+            let verdict = verdict.unwrap_or_else(|failure| {
+                let text = format!("cannot tell what would be lost: {}", failure.message);
+                let fault = Fault::new(Status::Unknown, "health", text);
+                Verdict::new(Vec::new(), vec![fault], &Names::default())
+            });
             for fault in &verdict.faults {
                 let more = if fault.count > fault.names.len() as u64 { "\n  ..." } else { "" };
                 let names: String = fault.names.iter().flat_map(|name| ["\n  ", name]).collect();

@@ -4,7 +4,10 @@ use clap::builder::{Resettable, StyledStr};
 
 /// A text with the commands of this program.
 pub(crate) fn own(text: &str) -> String {
-    text.replace("net-mesh graph", "aspen-cli cluster status").replace("net-mesh ", "aspen-cli ")
+    let text = text.replace("net-mesh graph", "aspen-cli cluster status");
+    let text = text.replace("net-mesh --identity alice ", "aspen-cli --operator-key alice.key ");
+    let text = text.replace("net-mesh --identity bob ", "aspen-cli --operator-key bob.key ");
+    text.replace("net-mesh ", "aspen-cli ")
 }
 
 /// A command whose help names this program, and that of its subcommands.

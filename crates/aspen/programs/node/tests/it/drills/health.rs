@@ -108,7 +108,8 @@ fn members_leave_only_without_a_loss() {
     assert_eq!(cluster.expect(0, "log tail orders --from 0 --end"), "a\n");
     retry("the audit", || {
         let audit = cluster.expect(0, "audit");
-        let lines = ["remove 3  [done]", "was refused: removed the log orders", "to 1 replicas"];
+        let lines =
+            ["remove 3  [done]", "was not allowed to remove the log orders", "to 1 replicas"];
         if lines.iter().all(|line| audit.contains(line)) { Ok(()) } else { Err(audit) }
     });
 }
@@ -151,7 +152,7 @@ fn lost_contents_have_names_and_do_not_look_intact() {
         { "kind": "object", "name": "photos/cat.jpg", "condition": "lost" },
         { "kind": "value", "name": "film", "condition": "lost" },
     ]);
-    assert_eq!(cluster.run(&["--json", "cluster", "lost"]).json()["lost"], lost);
+    assert_eq!(cluster.run(&["--json", "cluster", "lost"]).document()["lost"], lost);
     assert!(s3("", &[]).contains(&lost_etag));
     assert!(s3("/cat.jpg", &["--head"]).contains(" 404 "));
     assert!(s3("/cat.jpg", &[]).contains("ContentsLost"));

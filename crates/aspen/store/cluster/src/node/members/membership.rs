@@ -361,10 +361,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_learner_can_be_removed() {
+    fn only_a_member_can_be_removed() {
         let remove = |id| removed(&four(), MemberId(id));
         assert_eq!(remove(4), Ok(entity(4)));
-        assert_eq!(code(remove(3)), ErrorCode::Conflict);
+        assert_eq!(remove(3), Ok(entity(3)));
         assert_eq!(code(remove(5)), ErrorCode::NotFound);
     }
 

@@ -315,6 +315,10 @@ impl Members {
             self.consensus.members(|all| all.voter_ids().map(MemberId).collect());
         if voters.contains(&id) {
             voters.retain(|voter| *voter != id);
+            if voters.is_empty() {
+                let text = format!("node {id} is the only voter; promote another member first");
+                return Err(ApiError::new(ErrorCode::Conflict, text));
+            }
             return self.change_voters(&voters).await;
         }
         // Kept first, so that it can still be expunged by its number.

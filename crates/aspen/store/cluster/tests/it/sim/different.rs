@@ -47,7 +47,7 @@ fn a_member_with_another_value_is_named_and_answers_no_reads() {
                     world.start(other).await.unwrap();
                     let node = world.node(other).unwrap();
                     let named =
-                        format!("the state of node {other} differs from that of the others");
+                        format!("the state of node-{other} differs from that of the others");
                     until(|| {
                         let reasons = leader.health().reasons;
                         let is_named = reasons.iter().any(|reason| reason.text.contains(&named));

@@ -23,7 +23,7 @@ fn a_member_whose_disk_hangs_is_named_until_it_stores_again() {
                 let leader = world.node(leader).unwrap();
                 world.stall(hangs, Duration::from_secs(40));
                 put(&leader, "k", "v").await.unwrap();
-                let named = format!("node {hangs} has stored nothing for");
+                let named = format!("node-{hangs} has stored nothing for");
                 until(|| {
                     let reasons = leader.health().reasons;
                     reasons.iter().any(|reason| reason.text.contains(&named)).then_some(())

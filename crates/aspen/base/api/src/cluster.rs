@@ -287,6 +287,23 @@ pub fn member_name(node: MemberId, machines: &[Machine]) -> String {
     }
 }
 
+/// A text with the names of members in place of `node` and a number, which is all that consensus knows. An option,
+/// as in `--node 2`, stays as it is.
+pub fn with_member_names(text: &str, machines: &[Machine]) -> String {
+    let mut parts = text.split("node ");
+    let mut named = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (number, rest) =
+            part.split_at(part.find(|c: char| !c.is_alphanumeric()).unwrap_or(part.len()));
+        let is_known = |id: &MemberId| machines.iter().any(|machine| machine.node_id == *id);
+        match number.parse().ok().filter(|id| is_known(id) && !named.ends_with('-')) {
+            Some(id) => named.extend([&*member_name(id, machines), rest]),
+            None => named.extend(["node ", part]),
+        }
+    }
+    named
+}
+
 impl MembersResult {
     /// See [`member_name`].
     pub fn name(&self, node: MemberId) -> String {

@@ -76,12 +76,12 @@ impl Store {
         }
         let count = self.damaged_blobs();
         let text = format!(
-            "{count} blobs are damaged on this node. \"blob scrub --wait\" repairs them, or lists those that are lost"
+            "damaged blobs on this node: {count}. `net-mesh blob scrub --wait` repairs them, or lists the lost ones"
         );
         let unreadable = self.unreadable_blobs.load(Ordering::Relaxed);
         let lost = format!(
-            "{unreadable} blobs cannot be read: the nodes that answer have too few of their shards. Start the \
-             other nodes; if all run, \"blob scrub --wait\" lists the lost blobs"
+            "unreadable blobs: {unreadable}. The nodes that answer have too few of their shards. Start the other \
+             nodes; if all run, `net-mesh blob scrub --wait` lists the lost blobs"
         );
         let is_full = self.pressure().is_ok_and(|pressure| pressure == Pressure::Full)
             || self.free_bytes().is_ok_and(|free| free < MAX_PIECE_BYTES as u64);

@@ -152,7 +152,10 @@ impl Verdict {
                 None => faults.push(fault),
             }
         }
-        faults.sort_by_key(|fault| Reverse(fault.status));
+        let name = |id: &u64| nodes.iter().find(|node| node.node == *id).map(|node| &node.name);
+        faults.sort_by_key(|fault| {
+            (Reverse(fault.status), fault.nodes.is_empty(), fault.nodes.iter().map(name).min())
+        });
         faults.truncate(MAX_FAULTS);
         let status = faults.first().map_or(Status::Healthy, |fault| fault.status);
         Self { status, faults, nodes, is_counting: false, age_ms: 0 }

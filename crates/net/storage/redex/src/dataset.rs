@@ -19,6 +19,8 @@ use crate::{Logs, LogsError, Manifest};
 pub const NO_LEADER: &str = "no replica leads it: too few of its nodes can be reached";
 /// Time in which a majority confirms the list of names.
 const CONFIRM_TIME: std::time::Duration = std::time::Duration::from_secs(3);
+/// Pauses before further looks at a log that could have a leader and has none.
+const ELECTION_PAUSES_MS: [u64; 3] = [200, 600, 1_200];
 /// Time in which a new log gets its replicas.
 const CREATION_MS: u64 = 15_000;
 
@@ -29,11 +31,28 @@ impl Dataset for Logs {
 
     /// One page has all logs, as each node has all names in its memory anyway.
     fn list(&self, _: Option<Vec<u8>>) -> Listing<'_> {
-        Box::pin(async move { self.units().await.map_err(|error| error.to_string()) })
+        Box::pin(async move { self.settled().await.map_err(|error| error.to_string()) })
     }
 }
 
 impl Logs {
+    /// A log that changes its leader has none for a moment. It counts as stopped only if no look finds one.
+    async fn settled(&self) -> LogsResult<Page> {
+        let mut page = self.units().await?;
+        for pause_ms in ELECTION_PAUSES_MS {
+            let can_elect = |log: &Unit| log.is_leaderless && log.holders.len() >= log.quorum;
+            if !page.units.iter().any(can_elect) {
+                break;
+            }
+            let led = page.units.into_iter().filter(|log| !log.is_leaderless);
+            let led: BTreeSet<String> = led.map(|log| log.name).collect();
+            tokio::time::sleep(std::time::Duration::from_millis(pause_ms)).await;
+            page = self.units().await?;
+            page.units.iter_mut().for_each(|log| log.is_leaderless &= !led.contains(&log.name));
+        }
+        Ok(page)
+    }
+
     async fn units(&self) -> LogsResult<Page> {
         let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
         let confirmed =

@@ -367,10 +367,9 @@ fn voters_change_together_and_a_leader_that_leaves_steps_down() {
     };
     until("the other leader", || (leader(&cli) == Some(json!(id))).then_some(()));
     // The leader removes itself.
-    let left = cli.json(&["cluster", "change-membership", "1"]);
+    let left = cli.run(&["cluster", "change-membership", "1"]);
     assert!(left.stderr.contains("fewer than 3 voters"), "{}", left.stderr);
-    let left = left.json();
-    assert_eq!(voters(&left), [json!(1)]);
+    assert_eq!(voters(&cli.json(&["cluster", "status"]).json()), [json!(1)]);
     until("the first leader's return", || (leader(&cli) == Some(json!(1))).then_some(()));
     assert_eq!(cli.run(&["kv", "set", "k", "v"]).code, 0);
     drop(second);

@@ -39,8 +39,10 @@ fn a_node_is_found_by_its_hosts_name_when_its_address_is_wrong() {
 }
 
 fn knows(cli: &Cli, node: &Node) -> Option<()> {
-    let line = format!("{}  {}", node.field("udp"), node.field("entity_id"));
-    cli.run(&["cluster", "status"]).text().contains(&line).then_some(())
+    let status = cli.run(&["-v", "cluster", "status"]);
+    let is_there =
+        |line: &str| ["udp", "entity_id"].iter().all(|it| line.contains(&node.field(it)));
+    status.text().lines().any(is_there).then_some(())
 }
 
 #[test]

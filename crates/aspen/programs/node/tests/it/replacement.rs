@@ -53,7 +53,7 @@ fn a_node_that_was_replaced_says_so_and_can_be_expunged() {
     );
     let text = of_first.run(&["cluster", "status"]);
     assert!(text.stderr.contains("was removed from the cluster"), "{}", text.stderr);
-    let health = of_first.run(&["cluster", "health"]);
+    let health = of_first.run(&["cluster", "health", "--node"]);
     assert_ne!(health.code, 0);
     assert!(health.text().contains("was removed from the cluster"), "{}", health.text());
 
@@ -91,14 +91,13 @@ fn the_only_member_with_a_blob_hands_it_over_before_it_is_replaced() {
     let folder = TempDir::new().unwrap();
     let first = start(&folder, "1", &["--node-id", "1"]);
     let cli = Cli::of(&first);
-    assert_eq!(
-        cli.run_with(&["blob", "put", "-", "--name", "one", "--replicas", "1"], b"copy").code,
-        0
-    );
+    let put = ["--json", "blob", "put", "-", "--name", "one", "--replicas", "1"];
+    let put = cli.run_with(&put, b"copy").json();
+    let hash = put["hash"].as_str().unwrap();
     let others = ["2", "3", "4"].map(|name| join(&folder, name, &cli, &first));
     let ids = others.each_ref().map(|(_, id)| id.to_string());
     let replaced = cli.run(&["cluster", "change-membership", &ids[0], &ids[1], &ids[2]]);
     assert_eq!(replaced.code, 0, "{}", replaced.stderr);
     first.kill();
-    assert_eq!(Cli::of(&others[0].0).run(&["blob", "get", "one"]).text(), "copy");
+    assert_eq!(Cli::of(&others[0].0).run(&["blob", "get", hash]).text(), "copy");
 }

@@ -168,7 +168,7 @@ fn the_last_member_continues_alone_and_grows_again() {
     assert_ne!(recover(&path, &[]).code, 0, "the loss must be said");
     let recovered = recover(&path, &["--i-have-lost-quorum"]);
     assert_eq!(recovered.code, 0, "{}", recovered.stderr);
-    assert!(recovered.stderr.contains("log recover --all"), "{}", recovered.stderr);
+    assert!(recovered.stderr.contains("cluster lost"), "{}", recovered.stderr);
     let survivor = Node::start(&path, &TIMING).unwrap();
     let cli = Cli::of(&survivor);
     assert_eq!(cli.json(&["kv", "count", "app/"]).json()["count"], 20);
@@ -188,7 +188,7 @@ fn the_last_member_continues_alone_and_grows_again() {
     let given_up = Node::start(&given_up, &TIMING).unwrap();
     until("word of the node that was given up", || {
         let health = cli.json(&["cluster", "health"]).document().to_string();
-        health.contains("node 1 of another cluster").then_some(())
+        health.contains("member 1 of another cluster").then_some(())
     });
     drop(given_up);
 }

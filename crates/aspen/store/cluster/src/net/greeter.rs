@@ -307,7 +307,7 @@ impl Greeter {
             && now.since(at) < 2 * GREETING_INTERVAL
         {
             refusals.push(format!(
-                "node {stranger} of another cluster takes this node for a member of its own: if this \
+                "member {stranger} of another cluster takes this node for a member of its own: if this \
                  cluster was recovered from that one, stop the nodes that were given up"
             ));
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use aspen_api::cluster::{
     ClusterMember, ClusterStateResult, Done, Machine, MembersResult, PromoteLearner, SnapshotResult,
 };
-use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
 use aspen_api::service::{BoxFuture, Caller, Confirmation, Guard, Origin, ShownToken};
 use aspen_api::{
     ApiError, ClusterTime, ErrorCode, Kind, Level, LogTime, MemberId, Needs, RequestFrame,
@@ -214,11 +213,7 @@ impl ClusterNode {
 
     /// The machines of some members, as far as they are known.
     pub fn machines(&self, members: &[ClusterMember]) -> Vec<Machine> {
-        let machine = |member: &ClusterMember| {
-            let mut name = (self.0.consensus.config.machine_of)(member.addr.entity_id.node_id())?;
-            name.truncate(name.floor_char_boundary(MAX_MACHINE_NAME_BYTES));
-            Some(Machine { node_id: member.node_id, name })
-        };
+        let machine = |it: &ClusterMember| self.0.consensus.machine(it.node_id, it.addr.entity_id);
         members.iter().filter_map(machine).collect()
     }
 

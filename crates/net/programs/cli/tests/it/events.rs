@@ -39,11 +39,8 @@ fn events_of_any_bytes_arrive_as_they_are() {
     let refused = run(folder, &["pub", "files/c", "--file", file.to_str().unwrap()]);
     reader.kill().unwrap();
     reader.wait().unwrap();
-    assert_eq!(
-        answer(folder, &["node", "health"])["status"],
-        "healthy",
-        "although clients have gone"
-    );
+    // Although clients have gone.
+    crate::program::wait_until_healthy(folder, &[]);
     assert_eq!((refused.status.code(), refused.stdout.len()), (Some(2), 0));
 }
 

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::program::{Running, answer, command, get, run, until};
+use crate::program::{Running, answer, command, get, run, until, wait_until_healthy};
 
 #[test]
 fn nodes_find_each_other_and_are_measured_also_through_a_third() {
@@ -25,8 +25,7 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
     assert_eq!((&ping["received"], &ping["node"]), (&2.into(), &third.node.clone().into()));
     let via = ["--node", "first", "ping", &third.node, "--via", &second.node, "--count", "2"];
     assert_eq!(answer(folder, &via)["received"], 2);
-    let health = answer(folder, &["--node", &second.place, "node", "health"]);
-    assert_eq!(health["status"], "healthy");
+    wait_until_healthy(folder, &["--node", &second.place]);
     let bench = answer(folder, &["--node", "first", "bench", &third.node, "--time", "50ms"]);
     assert!(bench["calls_per_s"].as_u64().unwrap() > 0);
 }
@@ -156,9 +155,9 @@ fn a_node_that_reaches_none_that_it_joins_is_not_well_and_counts_no_one_who_asks
     let health = ask(&["--node", "second", "node", "health"]);
     assert_eq!(health.status.code(), Some(1));
     let health: serde_json::Value = serde_json::from_slice(&health.stdout).unwrap();
-    assert!(health["faults"][0]["text"].as_str().unwrap().contains(&first.place));
+    assert!(health["faults"].to_string().contains(&first.place), "{health}");
     assert_eq!(health["nodes"].as_array().unwrap().len(), 1);
-    assert_eq!(answer(folder, &["--node", "first", "node", "health"])["status"], "healthy");
+    wait_until_healthy(folder, &["--node", "first"]);
 }
 
 #[test]

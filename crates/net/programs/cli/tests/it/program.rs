@@ -43,6 +43,20 @@ pub(crate) fn until(folder: &Path, args: &[&str], is_right: impl Fn(&Value) -> b
     }
 }
 
+/// Waits until a node calls its mesh healthy: logs get their copies a moment after nodes join.
+#[track_caller]
+pub(crate) fn wait_until_healthy(folder: &Path, options: &[&str]) {
+    let begun = Instant::now();
+    loop {
+        let health = run(folder, &[options, &["node", "health"]].concat());
+        if health.status.success() {
+            return;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "{health:?}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 /// What a server answers at a path.
 pub(crate) fn get(url: &str, path: &str) -> String {
     let addr = url.strip_prefix("http://").and_then(|url| url.split('/').next()).unwrap();

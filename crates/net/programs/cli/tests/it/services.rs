@@ -46,7 +46,7 @@ fn health_names_nodes_that_are_too_old_to_share_logs() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let running = Running::start(folder, "first", None);
-    assert_eq!(answer(folder, &["node", "health"])["status"], "healthy");
+    crate::program::wait_until_healthy(folder, &[]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(join(folder, &running));
     let older = node.service("net.storage").unary("logs", async |_, (): ()| Ok(()));

@@ -72,7 +72,7 @@ async fn ranges_of_a_blob_survive_the_loss_of_each_pair_of_nodes() {
         rig.stop(at).await;
     }
     rig.settle().await;
-    assert!(rig.faults().concat().contains("1 blobs cannot be read"));
+    assert!(rig.faults().concat().contains("unreadable blobs: 1."));
 }
 
 #[tokio::test(flavor = "multi_thread")]

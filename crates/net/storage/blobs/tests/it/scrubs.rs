@@ -57,7 +57,7 @@ async fn a_damaged_copy_does_not_count_until_the_blob_is_stored_again() {
     let usage = scrub(blobs).await[0];
     assert_eq!((usage.scrub.damaged, usage.scrub.repaired, usage.damaged_blobs), (2, 0, 2));
     let storage = &mesh.members[0].as_ref().unwrap().storage;
-    assert!(storage.health()()[0].starts_with("2 blobs are damaged"));
+    assert!(storage.health()()[0].starts_with("damaged blobs on this node: 2."));
     let metrics = storage.collector().collect();
     let damaged = metrics.iter().find(|family| family.name() == "net_blobs_damaged").unwrap();
     assert_eq!(damaged.get_metric()[0].get_gauge().get_value().to_string(), "2");

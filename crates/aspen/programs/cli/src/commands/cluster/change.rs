@@ -287,8 +287,19 @@ impl<'c> Changer<'c> {
 
     async fn done(&self, state: &ClusterStateResult) -> Outcome {
         let is_new = |node: &ClusterMember| role(&self.before.state.nodes, node.node_id).is_none();
-        let now = if state.nodes.iter().any(is_new) { self.current_members().await } else { None };
-        let mut machines = now.map_or_else(|| self.before.machines.clone(), |now| now.machines);
+        let mut machines = self.before.machines.clone();
+        if let Some(new) = state.nodes.iter().find(|node| is_new(node)) {
+            // The next command may use the name, which the new member tells a moment after it has joined.
+            let until = Instant::now() + FINISH_TIME;
+            while let Some(now) = self.current_members().await {
+                let is_named = now.machine(new.node_id).is_some();
+                machines = now.machines;
+                if is_named || Instant::now() > until {
+                    break;
+                }
+                sleep(FINISH_PAUSE / 4).await;
+            }
+        }
         machines.retain(|machine| role(&state.nodes, machine.node_id).is_some());
         let mut outcome = changed(state, &machines, self.is_verbose);
         let (left, voters) =

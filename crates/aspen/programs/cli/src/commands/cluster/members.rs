@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_api::MemberId;
-use aspen_api::cluster::{ClusterMember, GetHealth, GetMembers, MembersResult};
+use aspen_api::cluster::{ClusterMember, GetHealth, GetMembers, MembersResult, with_member_names};
 use aspen_client::Client;
 use net_health::Names;
 
@@ -65,21 +65,7 @@ pub(crate) fn names(told: &MembersResult) -> Names {
 
 /// A failure with the names of members where consensus has written `node` and a number.
 pub(crate) fn explain(told: &MembersResult, failure: Failure) -> Failure {
-    let mut parts = failure.message.split("node ");
-    let mut message = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (number, rest) =
-            part.split_at(part.find(|c: char| !c.is_alphanumeric()).unwrap_or(part.len()));
-        match number
-            .parse()
-            .ok()
-            .filter(|id| told.machine(*id).is_some() && !message.ends_with('-'))
-        {
-            Some(id) => message.extend([&*told.name(id), rest]),
-            None => message.extend(["node ", part]),
-        }
-    }
-    Failure { message, ..failure }
+    Failure { message: with_member_names(&failure.message, &told.machines), ..failure }
 }
 
 /// What people must know who act on these members.

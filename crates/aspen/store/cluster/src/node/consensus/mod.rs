@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aspen_api::cluster::{Machine, with_member_names};
+use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
 use aspen_api::{ApiError, ErrorCode, Key, MemberId};
 use net_types::{EntityId, Instant, PeerAddr};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -126,6 +128,21 @@ impl Consensus {
     /// Looks at the members.
     pub(super) fn members<T>(&self, look: impl FnOnce(&Membership) -> T) -> T {
         self.server(|server| look(server.membership_config.membership()))
+    }
+
+    /// The machine of a member, if it is known.
+    pub(super) fn machine(&self, node_id: MemberId, entity: EntityId) -> Option<Machine> {
+        let mut name = (self.config.machine_of)(entity.node_id())?;
+        name.truncate(name.floor_char_boundary(MAX_MACHINE_NAME_BYTES));
+        Some(Machine { node_id, name })
+    }
+
+    /// A text with the names of the members in place of their numbers.
+    pub(super) fn with_names(&self, text: &str) -> String {
+        let all: Vec<_> =
+            self.members(|all| all.nodes().map(|(id, it)| (*id, it.0.entity_id)).collect());
+        let machine = |(id, entity)| self.machine(MemberId(id), entity);
+        with_member_names(text, &all.into_iter().filter_map(machine).collect::<Vec<_>>())
     }
 
     /// Tells of changes from now on.

@@ -91,7 +91,9 @@ impl ClusterNode {
             different: different.clone(),
             odd_clocks: self.0.consensus.peers.agreed.odd(),
         });
-        judge(&observed, &|id| self.member_name(MemberId(id)))
+        let (status, mut reasons) = judge(&observed, &|id| self.member_name(MemberId(id)));
+        reasons.iter_mut().for_each(|it| it.text = self.0.consensus.with_names(&it.text));
+        (status, reasons)
     }
 
     /// Members whose state differs from that of the others, whether each is this node, and how.

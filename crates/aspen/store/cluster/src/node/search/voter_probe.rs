@@ -251,7 +251,7 @@ impl VoterProbe {
         }
         let now = self.consensus.config.clock.now();
         let found = lock(&self.found);
-        self.consensus.members(|members| {
+        let text = self.consensus.members(|members| {
             let is_lost = found.is_complete && is_stuck(members, &found.silent);
             is_lost.then(|| {
                 let (voters, silent) = (members.voter_ids().count(), found.silent.len());
@@ -261,7 +261,8 @@ impl VoterProbe {
                     describe(members, &found.silent, now)
                 )
             })
-        })
+        });
+        text.map(|text| self.consensus.with_names(&text))
     }
 
     /// Waits until too many voters are silent for a leader, and says so.

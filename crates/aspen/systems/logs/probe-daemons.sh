@@ -1,5 +1,5 @@
 # Daemons: each round gives a daemon an event, which it must count once.
-RIGHTS="log-write:daemon-in log-read:daemon-out"
+RIGHTS="log-write:daemon-in log-read:daemon-in log-read:daemon-out"
 
 prepare() {
     create aspen-cli log create daemon-in --replicas 3
@@ -7,11 +7,14 @@ prepare() {
     create aspen-cli daemon run native:counter --name probe --input daemon-in --output daemon-out
 }
 
-write() { aspen-cli log append daemon-in "$SAMPLE" | sed -n 's/^first *//p'; }
+write() { aspen-cli log append daemon-in "$SAMPLE" >/dev/null; }
 
 check() {
-    total=$(aspen-cli log tail daemon-out --from "$RECEIPT" --end | sed -n 1p)
+    # A recovery leaves a gap in the numbers of events, so the place in the log counts.
+    place=$(aspen-cli log tail daemon-in --from 0 --end | grep -nFx "$SAMPLE" | sed -n '1s/:.*//p')
+    [ -n "$place" ] || return 1
+    total=$(aspen-cli log tail daemon-out --from 0 --end | sed -n "${place}p")
     # The daemon answers a moment later, so a missing output means "ask again".
     [ -n "$total" ] || return 1
-    if [ "$total" = $((RECEIPT + 1)) ]; then echo "$SAMPLE"; else echo "event $RECEIPT made $total"; fi
+    if [ "$total" = "$place" ]; then echo "$SAMPLE"; else echo "event $place made $total"; fi
 }

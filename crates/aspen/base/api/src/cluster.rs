@@ -287,8 +287,8 @@ pub fn member_name(node: MemberId, machines: &[Machine]) -> String {
     }
 }
 
-/// A text with the names of members in place of `node` and a number, which is all that consensus knows. An option,
-/// as in `--node 2`, stays as it is.
+/// A text with the names of members in place of `node` and a number, which is all that consensus knows. An
+/// option, as in `--node 2`, stays as it is.
 pub fn with_member_names(text: &str, machines: &[Machine]) -> String {
     let mut parts = text.split("node ");
     let mut named = parts.next().unwrap_or_default().to_owned();
@@ -432,7 +432,8 @@ request! {
     kind: |_| Kind::Membership;
     needs: |_| Needs::Admin("change the cluster");
 
-    /// Replaces the set of voters by joint consensus. Voters that are not listed leave as with [`RemoveMember`].
+    /// Replaces the set of voters by joint consensus. Voters that are not listed leave as with
+    /// [`RemoveMember`].
     pub struct ChangeMembership {
         /// The voters afterwards; each must be known.
         pub members: Vec<MemberId> [MAX_VOTERS],

@@ -100,7 +100,9 @@ impl Attempts {
 
     /// The error of a request that was refused for good, perhaps after other attempts.
     pub(crate) fn refusal(self, error: ApiError) -> ApiError {
-        let speaks_for_all = self.is_write && is_definitive(error.code);
+        // Members that still hand over have not left, whatever became of an earlier attempt.
+        let speaks_for_all =
+            self.is_write && is_definitive(error.code) || error.code == ErrorCode::HandingOver;
         if !self.is_open || !self.is_change || speaks_for_all {
             return error;
         }

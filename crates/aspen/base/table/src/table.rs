@@ -155,8 +155,8 @@ impl<K, V> Table<K, V> {
         Self { blobs: Some((name, of)), ..self }
     }
 
-    /// Says what users lose with the blob of a row, such as an `object`. Health names that thing by the parts of
-    /// the row's key, or by the [alias](Self::aliases) of the first part.
+    /// Says what users lose with the blob of a row, such as an `object`. Health names that thing by the parts
+    /// of the row's key, or by the [alias](Self::aliases) of the first part.
     #[must_use]
     pub const fn known_as(self, kind: &'static str) -> Self {
         Self { kind: Some(kind), ..self }

@@ -7,7 +7,7 @@ use aspen_api::cluster::{
     ClusterMember, GetHealth, GetRaftMetrics, HealthCheck, HealthReason, RaftState, member_name,
 };
 use aspen_api::service::Services;
-use aspen_blobs::Contents;
+use aspen_blobs::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
 use aspen_door::Tls;
 use aspen_part::Site;
@@ -42,6 +42,7 @@ pub(crate) fn options(
     let store =
         Store(ClusterAccess { node: node.clone(), mesh: site.mesh.clone(), own: services.clone() });
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
+    let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
     let (asked, named, tables) = (node.clone(), node.clone(), site.tables.clone());
     let lives: Vec<(i64, i64)> = tls.iter().flat_map(|tls| tls.chain()).filter_map(life).collect();
     let faults = move || {
@@ -63,7 +64,7 @@ pub(crate) fn options(
         program: Some("aspen-cli"),
         members: Some(Arc::new(move || names(&named))),
         faults: vec![Arc::new(faults)],
-        datasets: vec![Arc::new(store), Arc::new(contents)],
+        datasets: vec![Arc::new(store), Arc::new(contents), Arc::new(pins)],
         lists_blobs: Some(Arc::new(is_of_rows)),
     }
 }

@@ -73,6 +73,7 @@ pub(crate) async fn start(
         teams: site.room.has_shares().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
+        catalog: Some(Arc::new(aspen_blobs::Pins(site.clone()))),
         members: Some(members.clone()),
         room: Some(site.room.clone()),
         cache_bytes,

@@ -84,6 +84,7 @@ impl MemberGuard for Guard {
             if let Some(freeze) = &member.reconciler.conditions().freeze {
                 let text =
                     format!("not changed: {freeze}. End the freeze with `aspen-cli ice thaw`");
+                let text = crate::health::names(&member.node).apply(&text);
                 return Err(ApiError::new(ErrorCode::Forbidden, text));
             }
             // A new learner endangers nothing, and may take long to answer.

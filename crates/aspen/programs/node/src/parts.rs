@@ -148,17 +148,7 @@ impl Parts {
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
         introduce_peers(&settings, &mesh);
         if identity.is_forming {
-            if !node.is_initialized() {
-                ensure_no_backup(&identity)?;
-                node.init().await.map_err(RunError::Init)?;
-            }
-            if identity.is_restoring {
-                forget_names(&node.store()).await.map_err(RunError::Service)?;
-                forget_secrets(&node.store()).await.map_err(RunError::Service)?;
-            }
-            // Before the first request, so that each backup has the key of the root token.
-            node.record_token_keys().await.map_err(RunError::Service)?;
-            Identity::formed(&folder)?;
+            form(&node, &identity, &folder).await?;
         }
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
@@ -463,6 +453,21 @@ struct NodeDisk {
     /// Whether a node has run with it.
     has_run: bool,
     backup: Option<Arc<dyn DiskFile>>,
+}
+
+/// Makes a node the first member of its cluster.
+async fn form(node: &ClusterNode, identity: &Identity, folder: &Path) -> Result<(), RunError> {
+    if !node.is_initialized() {
+        ensure_no_backup(identity)?;
+        node.init().await.map_err(RunError::Init)?;
+    }
+    if identity.is_restoring {
+        forget_names(&node.store()).await.map_err(RunError::Service)?;
+        forget_secrets(&node.store()).await.map_err(RunError::Service)?;
+    }
+    // Before the first request, so that each backup has the key of the root token.
+    node.record_token_keys().await.map_err(RunError::Service)?;
+    Ok(Identity::formed(folder)?)
 }
 
 /// Refuses to begin an empty cluster where one from a backup was to be.

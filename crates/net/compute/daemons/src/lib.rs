@@ -19,6 +19,7 @@ mod chain;
 mod client;
 mod controller;
 mod create;
+mod dependence;
 mod group;
 mod history;
 mod host;
@@ -48,6 +49,7 @@ mod world;
 
 pub use access::{Admission, Intent};
 pub use client::{Daemons, history_of, is_chained, line_of};
+pub use dependence::Dependence;
 pub use net_wasm::run_compiler;
 pub use node::Factory;
 pub use protocol::{DaemonInfo, DaemonsError, NewDaemon};

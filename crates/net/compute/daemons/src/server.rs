@@ -104,6 +104,11 @@ impl DaemonHost {
         lock(&self.seen.daemons).values().cloned().collect()
     }
 
+    /// What all daemons of the mesh depend on. Fails if that cannot be told for one of them.
+    pub async fn dependences(&self) -> Result<Vec<crate::Dependence>, String> {
+        crate::dependence::all(&self.world).await
+    }
+
     /// The daemons that this node runs, each with what it does for them.
     pub fn hosted(&self) -> Vec<(String, &'static str)> {
         let hosts = self.world.hosts.get().map(Hosts::list).unwrap_or_default();

@@ -4,6 +4,7 @@
 //! Invariants: nodes do this work only while somebody asks; a node that does not answer is a fault, and so is
 //! a dataset that cannot be listed.
 
+mod daemons;
 mod faults;
 pub mod limits;
 mod lost;
@@ -96,7 +97,9 @@ impl Monitor {
     ) -> Self {
         let blobs = options.lists_blobs.clone().map(|names| parts.blobs.skipping(names));
         let blobs = blobs.unwrap_or_else(|| parts.blobs.clone());
-        let own: [Arc<dyn Dataset>; 2] = [Arc::new(parts.logs.clone()), Arc::new(blobs)];
+        let daemons = daemons::Daemons { host: parts.daemons.clone(), blobs: parts.blobs.clone() };
+        let own: [Arc<dyn Dataset>; 3] =
+            [Arc::new(parts.logs.clone()), Arc::new(blobs), Arc::new(daemons)];
         Self(Arc::new(Inner {
             mesh: mesh.clone(),
             reconciler: reconciler.clone(),
@@ -185,14 +188,14 @@ impl Monitor {
         (nodes, names)
     }
 
-    /// Answers a question within a few seconds. Nodes in maintenance count as stopped if others are to stop.
+    /// Answers a question within a few seconds. If nodes are to stop, those in maintenance and those that are
+    /// being removed count as stopped.
     pub async fn verdict(&self, question: &Question) -> Verdict {
         let ((nodes, names), mut question) = (self.nodes(), question.clone());
         let conditions = self.0.reconciler.conditions();
         question.without.truncate(MAX_SHOWN_NODES);
         if !question.without.is_empty() && !question.is_for_good {
-            let resting =
-                conditions.nodes.keys().filter(|node| conditions.is_in_maintenance(**node));
+            let resting = conditions.nodes.keys().filter(|node| conditions.is_stopping(**node));
             question.without.extend(resting.map(|node| node.0));
         }
         question.without.sort_unstable();
@@ -256,8 +259,9 @@ impl Monitor {
             }
             if let Some(Handover { left, problem, .. }) = &report.handover {
                 let problem = problem.as_ref().map(|it| format!(", and {it}")).unwrap_or_default();
-                let text =
-                    format!("is being removed, has {left} things left to hand over{problem}");
+                let text = format!(
+                    "is being removed; logs, files and daemons to hand over: {left}{problem}"
+                );
                 faults.push(Fault {
                     nodes: vec![node],
                     ..Fault::new(Status::Degraded, "node", text)
@@ -301,8 +305,9 @@ fn stopped_systems(reports: &BTreeMap<u64, Option<Report>>, gone: &[u64]) -> Vec
             && serving.all(|(node, _)| gone.contains(node))
             && all().any(|(node, _)| !gone.contains(node))
     };
-    let text = "would stop, since it does not work on the other nodes";
-    let fault =
-        |system| Fault { blocks_handover: true, ..Fault::new(Status::Unhealthy, system, text) };
+    let fault = |system| {
+        let text = format!("no other node serves {system} now");
+        Fault { blocks_handover: true, ..Fault::new(Status::Unhealthy, system, text) }
+    };
     systems.into_iter().filter(would_stop).map(fault).collect()
 }

@@ -36,8 +36,8 @@ const READ_TIME: Duration = Duration::from_secs(30);
 /// Time for each answer while a merge waits for the admin log. The merge's own calls end after five seconds.
 const AUTHORITY_TIME: Duration = Duration::from_secs(3);
 
-/// Stands for the thing in a report whose reason tells what would go wrong if the node stopped. Waiting does not
-/// end that.
+/// Stands for the thing in a report whose reason tells what would go wrong if the node stopped. Waiting does
+/// not end that.
 pub const STOPPING: &str = "without the node";
 
 /// Names what a node has not given away yet, such as `daemon resize`, each with the reason.

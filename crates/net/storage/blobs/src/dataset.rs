@@ -47,6 +47,16 @@ impl Inventory {
         Ok(units(&*self.peers()?, blobs).await)
     }
 
+    /// Units with these names for the blobs that no disk knows. The disks list the others.
+    pub async fn missing(&self, named: Vec<(BlobHash, String)>) -> Result<Page, String> {
+        let mut page = self.units(&named.iter().map(|it| it.0).collect::<Vec<_>>()).await?;
+        let units = std::mem::take(&mut page.units).into_iter().zip(named);
+        page.effort = units.len() as u64;
+        let missing = units.filter(|(unit, _)| unit.holders.is_empty() && unit.bytes == 0);
+        page.units = missing.map(|(unit, (_, name))| Unit { name, ..unit }).collect();
+        Ok(page)
+    }
+
     /// What this node has yet to hand over, if it is being removed.
     pub fn handover(&self) -> Handover {
         self.peers.upgrade().map(|peers| peers.handover()).unwrap_or_default()

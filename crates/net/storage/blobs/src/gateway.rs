@@ -18,7 +18,7 @@ use crate::roster::absence;
 use crate::shares::Charge;
 use crate::store::unix_ms;
 use crate::tree::{Node, NodeKind};
-use crate::{Access, BlobError, BlobHash, BlobInfo, Policy, Shard, Usage};
+use crate::{Access, BlobError, BlobHash, BlobInfo, Catalog, Policy, Shard, Usage};
 
 /// Replicas of a blob whose owner does not say.
 pub(crate) const USUAL_REPLICAS: usize = 3;
@@ -38,10 +38,22 @@ pub(crate) async fn keep(
     loop {
         let begun = Instant::now();
         let held = keep_once(peers, request.clone(), may_lower, copied).await?;
+        if let Some(catalog) = catalog(peers, Some(&request.name)) {
+            catalog.add(request.blob, &request.name).await.map_err(unlisted)?;
+        }
         if begun.elapsed() < FRESH {
             return Ok(held);
         }
     }
+}
+
+/// The catalog, if it has such a name.
+fn catalog<'p>(peers: &'p Peers, name: Option<&str>) -> Option<&'p dyn Catalog> {
+    peers.catalog.as_deref().filter(|_| name.is_none_or(|name| !(peers.is_reserved)(name)))
+}
+
+fn unlisted(why: String) -> BlobError {
+    BlobError::Unreachable(format!("cannot change the list of files: {why}"))
 }
 
 async fn keep_once(
@@ -157,7 +169,18 @@ pub(crate) async fn release(
             return Err(BlobError::InUse(name));
         }
     }
-    Ok(peers.ask_all("release", &release).await)
+    let listed = match catalog(peers, release.name.as_deref()) {
+        Some(catalog) => catalog.remove(release.blob, release.name.as_deref()).await,
+        None => Ok(0),
+    };
+    let listed = listed.map_err(unlisted)?;
+    let mut answers: NodeResults<usize> = peers.ask_all("release", &release).await;
+    // The name of a lost blob is in the catalog alone.
+    if listed > 0 && !answers.iter().any(|(_, count)| count.as_ref().is_ok_and(|count| *count > 0))
+    {
+        answers.push((peers.own().0, Ok(listed)));
+    }
+    Ok(answers)
 }
 
 /// What each node stores.

@@ -23,6 +23,7 @@
 mod access;
 mod blobs;
 mod cache;
+mod catalog;
 mod census;
 mod cipher;
 mod clear;
@@ -69,6 +70,7 @@ mod uploads;
 
 pub use access::{Access, Admission, Members, Reserved};
 pub use blobs::{Blobs, KeepOptions, Stored};
+pub use catalog::{Catalog, CatalogChange};
 pub use dataset::Inventory;
 pub use erasure::{Erasure, Shard};
 pub use error::BlobError;

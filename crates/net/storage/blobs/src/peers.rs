@@ -56,6 +56,7 @@ pub(crate) struct Peers {
     pub(crate) store: Arc<Store>,
     admission: Admission,
     pub(crate) is_reserved: Reserved,
+    pub(crate) catalog: Option<Arc<dyn crate::Catalog>>,
     teams: Option<Teams>,
     members: Option<Members>,
     /// Tells which nodes get no new copies, and begins what this node does by itself.
@@ -84,12 +85,14 @@ impl Peers {
         roster: Roster,
         options: StorageOptions,
     ) -> Self {
-        let StorageOptions { admission, is_reserved, teams, members, reconciler, .. } = options;
+        let StorageOptions { admission, is_reserved, catalog, teams, members, reconciler, .. } =
+            options;
         Self {
             node: node.clone(),
             store: Arc::new(store),
             admission,
             is_reserved,
+            catalog,
             teams,
             members,
             reconciler,

@@ -61,6 +61,8 @@ pub struct StorageOptions {
     pub admission: Admission,
     /// The names that only members release. By default there are none.
     pub is_reserved: Reserved,
+    /// Lists the other names. By default only the disks do.
+    pub catalog: Option<Arc<dyn crate::Catalog>>,
     /// The team of each node that may store. Each team has a share of the room. By default there are no shares.
     pub teams: Option<Teams>,
     /// All members, if they are known. By default the nodes of the mesh that say that they store blobs.
@@ -87,6 +89,7 @@ impl Default for StorageOptions {
         Self {
             admission,
             is_reserved: Arc::new(|_| false),
+            catalog: None,
             teams: None,
             members: None,
             capacity_bytes: None,

@@ -83,6 +83,10 @@ pub struct Unit {
     pub quorum: usize,
     /// Whether it lacks a leader, whatever its holders are.
     pub is_leaderless: bool,
+    /// The fewest nodes that its owner allows it to be on; 0 for no such demand.
+    pub fewest_nodes: usize,
+    /// For a thing that runs and stores nothing: the nodes that can run it. It then has no holders.
+    pub hosts: Vec<u64>,
 }
 
 /// The state of a unit, the worst last.
@@ -134,6 +138,7 @@ impl Unit {
     /// Its state, if these nodes have not told what they have.
     pub fn condition(&self, silent: &[u64]) -> Condition {
         match self.margin(&[]) {
+            _ if !self.hosts.is_empty() => Condition::Sound,
             None if self.may_be_on(silent) => Condition::Unreachable,
             None => Condition::Lost,
             Some(_) if self.is_leaderless || !self.has_quorum(&[]) => Condition::Stopped,

@@ -27,6 +27,8 @@ enum Finding {
     WouldBeLost,
     MayBeLost,
     CannotMove,
+    NeedsMoreNodes,
+    WouldHaveNoHost,
     NotHandedOver,
 }
 
@@ -59,8 +61,19 @@ impl Finding {
                 (Unhealthy, ["would be lost: no node that answers has a good copy"; 2])
             }
             Self::CannotMove => (Unhealthy, ["cannot move without a majority of replicas"; 2]),
+            Self::NeedsMoreNodes => {
+                (Unhealthy, ["would have fewer replicas than its --min-in-sync"; 2])
+            }
+            Self::WouldHaveNoHost => (Unhealthy, ["could run on no other node"; 2]),
             Self::NotHandedOver => (Degraded, ["would lack copies"; 2]),
         }
+    }
+
+    fn blocks_handover(self) -> bool {
+        matches!(
+            self,
+            Self::CannotMove | Self::MayBeLost | Self::NeedsMoreNodes | Self::WouldHaveNoHost
+        )
     }
 
     /// What to do about it: a sentence, and a command with `log` or `lost` as its verb.
@@ -147,6 +160,13 @@ impl Survey {
         if gone.is_empty() {
             return (now != Condition::Sound).then_some(Finding::Is(now));
         }
+        if !unit.hosts.is_empty() {
+            return unit
+                .hosts
+                .iter()
+                .all(|it| gone.contains(it))
+                .then_some(Finding::WouldHaveNoHost);
+        }
         let is_held = unit.holders.iter().any(|holder| gone.contains(&holder.node));
         let margin = unit.margin(gone);
         if !self.question.is_for_good {
@@ -168,6 +188,7 @@ impl Survey {
             }
             _ if !is_held && !is_member => None,
             _ if margin.is_none() => Some(Finding::WouldBeLost),
+            _ if unit.fewest_nodes > self.nodes => Some(Finding::NeedsMoreNodes),
             _ if !unit.has_quorum(&[]) => Some(Finding::CannotMove),
             _ if !unit.has_quorum(gone) => Some(Finding::WouldStop),
             _ if is_held && (is_member || unit.is_short(gone, self.nodes)) => {
@@ -191,7 +212,7 @@ impl Survey {
                 names: tally.names.clone(),
                 advice: advice.to_owned(),
                 command,
-                blocks_handover: matches!(finding, Finding::CannotMove | Finding::MayBeLost),
+                blocks_handover: finding.blocks_handover(),
                 ..Fault::new(status, dataset, text)
             }
         };
@@ -272,6 +293,9 @@ mod tests {
             (log(&[2, 3]), &[1], None),
             (log(&[2]), &[1, 3], Some(Finding::CannotMove)),
             (log(&[1, 2]), &[3], Some(Finding::WouldStop)),
+            (Unit { fewest_nodes: 4, ..log(&[1, 2, 3]) }, &[], Some(Finding::NeedsMoreNodes)),
+            (Unit { hosts: vec![1], ..Unit::default() }, &[], Some(Finding::WouldHaveNoHost)),
+            (Unit { hosts: vec![1, 2], ..Unit::default() }, &[], None),
         ] {
             assert_eq!(judge(&unit, silent, &[1], true), expected, "{unit:?}");
         }

@@ -94,8 +94,8 @@ impl Logs {
         }
     }
 
-    /// Notes for the audit what a caller has had this node do with a log, which its id may stand for. `verb` is in
-    /// the present and in the past, and `rest` follows the name of the log.
+    /// Notes for the audit what a caller has had this node do with a log, which its id may stand for. `verb` is
+    /// in the present and in the past, and `rest` follows the name of the log.
     pub(crate) async fn audited<T>(
         &self,
         caller: NodeId,

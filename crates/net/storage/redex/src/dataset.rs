@@ -63,7 +63,8 @@ impl Logs {
         listed.retain(|log| registry.names().has(&log.id));
         let conditions = self.reconciler.conditions();
         let mut takers = self.members.as_ref().map_or_else(|| self.providers(JOIN), |all| all());
-        takers.retain(|node| conditions.takes_work(*node));
+        // A cordon does not lower what a cluster promises.
+        takers.retain(|node| conditions.takes_work(*node) || self.has_promise());
         let mut units = Vec::new();
         for Listed { name, id, members, manifest, .. } in listed {
             let age_ms = |log: Box<Manifest>| net_node::wall_clock().0.abs_diff(log.created_ms);
@@ -119,8 +120,7 @@ impl Logs {
         let holders = replicas.iter().filter(is_sound).map(|(_, it)| Holder::whole(it.node));
         let (has, wanted) = (log.members.len(), self.wanted(log));
         let possible = has + takers.iter().filter(|node| !log.members.contains(&node.0)).count();
-        // A log that cannot reach its number grows only to an odd one.
-        let reachable = if possible >= wanted { wanted } else { possible.saturating_sub(1) | 1 };
+        let reachable = self.size_within(possible, wanted);
         (!log.has_ended()).then(|| Unit {
             kind: "log",
             name: listed.name.clone(),
@@ -131,6 +131,8 @@ impl Logs {
             members: log.members.clone(),
             quorum: log.needed().max(has / 2 + 1),
             is_leaderless: !replicas.iter().any(is_leader),
+            fewest_nodes: log.settings.min_in_sync,
+            hosts: Vec::new(),
         })
     }
 

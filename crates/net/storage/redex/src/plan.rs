@@ -1,8 +1,8 @@
 //! Which nodes are to keep a log: a decision without clock or network, from what a node knows of the others.
 //!
 //! Invariants: a log gets fewer replicas only if no node can replace a removed one; its number of replicas
-//! stays odd while it grows, since an even one survives no more failures; nothing is replaced while a third of
-//! the nodes is gone, since the fault may then be in the network.
+//! stays odd while it grows, unless a cluster needs an even one for its promise; nothing is replaced while a
+//! third of the nodes is gone, since the fault may then be in the network.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(crate) enum Plan {
 pub(crate) fn plan(
     key: &[u8],
     (members, joining): (&[NodeId], &[NodeId]),
-    wanted: usize,
+    (wanted, may_be_even): (usize, bool),
     (nodes, topology): (&BTreeMap<NodeId, Presence>, &Topology),
     patience: Duration,
 ) -> Plan {
@@ -75,7 +75,7 @@ pub(crate) fn plan(
     }
     best.extend(passing);
     let mut size = wanted.max(members.len()).min(best.len());
-    if size > members.len() && size < wanted && size.is_multiple_of(2) {
+    if !may_be_even && size > members.len() && size < wanted && size.is_multiple_of(2) {
         size -= 1;
     }
     best.truncate(size);
@@ -118,7 +118,7 @@ mod tests {
         };
         let topology = Topology { nodes: nodes.iter().map(candidate).collect() };
         let nodes = nodes.iter().map(|(id, presence)| (NodeId(*id), *presence)).collect();
-        match plan(b"x", (&members, &joining), wanted, (&nodes, &topology), PATIENCE) {
+        match plan(b"x", (&members, &joining), (wanted, false), (&nodes, &topology), PATIENCE) {
             Plan::Move(mut to) => {
                 to.sort();
                 Plan::Move(to)

@@ -247,7 +247,8 @@ impl Replication {
             let (members, joining) = all.split_at(manifest.members.len());
             let (key, wanted) = (manifest.name.as_bytes(), logs.wanted(&manifest));
             let wished = logs.wished_move(&manifest, (&nodes, &topology)).map(Plan::Move);
-            let plan = || plan(key, (members, joining), wanted, (&nodes, &topology), patience);
+            let size = (wanted, logs.has_promise());
+            let plan = || plan(key, (members, joining), size, (&nodes, &topology), patience);
             (members.to_vec(), wished.unwrap_or_else(plan))
         };
         let due = led.iter().find_map(|handle| match decide(handle) {

@@ -23,6 +23,20 @@ impl Logs {
         promised.clamp(USUAL_REPLICAS, MAX_LOG_REPLICAS - 1)
     }
 
+    /// Whether a cluster promises to survive the loss of a node.
+    pub(crate) fn has_promise(&self) -> bool {
+        self.reconciler.conditions().tolerated_failures > 0
+    }
+
+    /// Replicas of a log on so many nodes. An even number keeps working no longer than the odd one below it.
+    /// But each event is on one more disk, which a cluster needs for its promise.
+    pub(crate) fn size_within(&self, nodes: usize, wanted: usize) -> usize {
+        match nodes >= wanted || self.has_promise() {
+            true => nodes.min(wanted),
+            false => nodes.saturating_sub(1) | 1,
+        }
+    }
+
     fn wish(&self, id: &str) -> Option<Wish> {
         self.registry.as_ref()?.names().by_id(id)?.wish.clone()
     }

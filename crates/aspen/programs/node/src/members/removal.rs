@@ -31,7 +31,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(30);
 /// Time without progress after which a handover fails. A log has ten minutes for its move.
 const STALL_TIME: Duration = Duration::from_secs(660);
 
-const FORCE: &str = "--force lists the loss, and accepts it";
+const FORCE: &str = "`aspen-cli cluster remove NAME --force` lists the loss, and accepts it";
 
 /// The checks of one proposal.
 pub(super) struct Removal {
@@ -114,14 +114,18 @@ impl Member {
         members.iter().cloned().partition(|member| answering.contains(&node_id(member)))
     }
 
-    /// Refuses voters of which no majority answers.
+    /// Refuses voters of which no majority answers. A member in maintenance may be stopped at any time.
     pub(super) async fn check_majority(&self, proposal: &Proposal) -> Result<(), ApiError> {
-        let ((up, silent), all) = (self.sort_out(&proposal.voters).await, proposal.voters.len());
-        if all == 0 || up.len() > all / 2 {
+        let ((up, mut silent), all) =
+            (self.sort_out(&proposal.voters).await, proposal.voters.len());
+        let conditions = self.reconciler.conditions();
+        silent.extend(up.into_iter().filter(|it| conditions.is_in_maintenance(node_id(it))));
+        if all == 0 || all - silent.len() > all / 2 {
             return Ok(());
         }
         Err(refusal(&format!(
-            "{} of {all} voters must answer for the cluster to write, and these do not: {}. Start them first",
+            "{} of {all} voters must answer for the cluster to write, and these are silent or in maintenance: \
+             {}. Bring them back first",
             all / 2 + 1,
             self.names(&silent)
         )))
@@ -153,14 +157,14 @@ impl Member {
         if !verdict.faults.is_empty() {
             return Err(objection(
                 &verdict,
-                &format!("start the members that do not answer. {FORCE}:"),
+                &format!("start all members, or mend the faults below. {FORCE}:"),
             ));
         }
         if givers.is_empty() {
             return Ok(Instant::now());
         }
         let done = tokio::select! {
-            done = self.hand_over(&givers, &question) => done,
+            done = self.hand_over(&givers, &question, &proposal) => done,
             failed = self.keep_marked(&givers, &asked) => Err(failed),
         };
         if done.is_err() && self.node.is_leader() {
@@ -183,6 +187,7 @@ impl Member {
         &self,
         givers: &[ClusterMember],
         question: &Question,
+        proposal: &Proposal,
     ) -> Result<Instant, ApiError> {
         for giver in givers {
             self.wait_until_empty(giver).await?;
@@ -191,7 +196,7 @@ impl Member {
         loop {
             let verdict = self.count(question).await;
             if verdict.faults.is_empty() {
-                return Ok(Instant::now());
+                return self.check_majority(proposal).await.map(|()| Instant::now());
             }
             if begun.elapsed() > SETTLE_TIME {
                 let advice =
@@ -224,6 +229,7 @@ impl Member {
                     continue;
                 }
             };
+            let why = crate::health::names(&self.node).apply(&why);
             return Err(refusal(&format!("{name} cannot hand over its data: {why}. {FORCE}")));
         }
     }

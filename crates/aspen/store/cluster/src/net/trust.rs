@@ -9,7 +9,8 @@
 //! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a quorum
 //! could wait without end to be introduced by a member that is gone. Where clients need tokens it is not
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
-//! that belongs to no cluster yet follows the first leader that finds it: it has nothing to lose.
+//! that belongs to no cluster yet follows the first leader that finds it: it has nothing to lose. It trusts
+//! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -35,6 +36,8 @@ pub(crate) struct Trust {
     /// Whether the mesh's secret is enough where no majority denies a sender.
     is_secret_enough: bool,
     questions: Mutex<Questions>,
+    /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
+    finder: Mutex<Option<(u64, EntityId)>>,
 }
 
 /// Withdraws a question when the call that asks it is dropped without an answer.
@@ -51,7 +54,7 @@ impl Drop for Asking<'_> {
 
 impl Trust {
     pub(crate) fn new(peers: Arc<Peers>, is_secret_enough: bool) -> Self {
-        Self { peers, is_secret_enough, questions: Mutex::default() }
+        Self { peers, is_secret_enough, questions: Mutex::default(), finder: Mutex::default() }
     }
 
     /// What may be done with a message of the node that sends as `sender` and has the identity
@@ -62,7 +65,13 @@ impl Trust {
         sender: u64,
         from: EntityId,
     ) -> SenderVerdict {
-        match is_listed(stored.membership(), sender, from) {
+        let (members, mut finder) = (stored.membership(), lock(&self.finder));
+        if members.nodes().next().is_none() {
+            *finder = Some((sender, from));
+        } else if members.get_node(&self.peers.local).is_some() {
+            *finder = None;
+        }
+        match is_listed(members, sender, from) || *finder == Some((sender, from)) {
             true => SenderVerdict::Member,
             false => lock(&self.questions).standing(stored, sender, from, self.peers.clock.now()),
         }
@@ -86,10 +95,15 @@ impl Trust {
     async fn is_known(&self, members: &Membership, sender: u64, from: EntityId) -> bool {
         let voters: BTreeSet<u64> = members.voter_ids().collect();
         let others = members.nodes().filter(|(id, _)| **id != self.peers.local);
+        let others = others.map(|(id, member)| (voters.contains(id), member.0.clone()));
+        // The finder knows the leaders that follow it.
+        let finder = lock(&self.finder).map(|(_, entity_id)| {
+            (false, PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() })
+        });
         let calls: Vec<_> = others
-            .map(|(id, member)| {
-                let answer = self.knows(&member.0, sender, from);
-                let is_voter = voters.contains(id);
+            .chain(finder)
+            .map(|(is_voter, witness)| {
+                let answer = self.knows(&witness, sender, from);
                 async move { (is_voter, answer.await) }
             })
             .collect();
@@ -196,6 +210,18 @@ mod tests {
             SenderVerdict::Refused => false,
             SenderVerdict::Unknown => trust.ask_members(members, sender, from).await,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_node_follows_its_finder_past_members_that_are_gone() {
+        let (trust, _, with_own) = among(None);
+        let trust = Trust { is_secret_enough: false, ..trust };
+        assert!(is_heard(&trust, &StoredMembership::default(), 7, entity(7)).await);
+        let founders = StoredMembership::new(None, voters(&[5]));
+        assert!(is_heard(&trust, &founders, 7, entity(7)).await);
+        assert!(!is_heard(&trust, &founders, 8, entity(8)).await);
+        assert!(!is_heard(&trust, &with_own, 7, entity(7)).await);
+        assert!(!is_heard(&trust, &founders, 7, entity(7)).await, "it has been a member");
     }
 
     #[tokio::test(start_paused = true)]

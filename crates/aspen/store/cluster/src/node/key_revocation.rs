@@ -99,7 +99,8 @@ impl ClusterNode {
             let (key, keep_before_ms) = (request.key, request.keep_before_ms);
             tracing::info!(entity_id = %key, keep_before_ms, "the tokens of a key are revoked");
             for id in leaving {
-                // A thief's node must not wait for a handover, nor be kept by a freeze. So the guard only notes it.
+                // A thief's node must not wait for a handover, nor be kept by a freeze. So the guard only notes
+                // it.
                 let what = format!("expunge {}, whose key was revoked", self.member_name(id));
                 let change = Box::pin(self.0.members.expunge(id));
                 match &self.0.consensus.config.member_guard {

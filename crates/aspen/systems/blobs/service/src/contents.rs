@@ -42,12 +42,12 @@ impl Dataset for Contents {
 }
 
 /// Reads this member's own rows, so that it also works without a leader.
-fn local(range: impl Into<KeyRange>) -> ScanKeys {
+pub(crate) fn local(range: impl Into<KeyRange>) -> ScanKeys {
     ScanKeys { consistency: Consistency::Stale, ..ScanKeys::newest(range.into()) }
 }
 
 /// The keys after one, if there can be any.
-fn behind(mut key: Vec<u8>) -> Option<KeyRange> {
+pub(crate) fn behind(mut key: Vec<u8>) -> Option<KeyRange> {
     KeyRange::new([&key[..], &[0]].concat(), None).ok().or_else(|| {
         // No key is longer, so the next one differs within its length.
         key.truncate(key.iter().rposition(|byte| *byte < u8::MAX)? + 1);

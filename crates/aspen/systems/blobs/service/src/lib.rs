@@ -26,6 +26,7 @@ mod error;
 mod hold;
 pub mod large;
 pub mod limits;
+mod pins;
 mod service;
 mod sweep;
 
@@ -36,4 +37,5 @@ pub use client::{ClusterBlobs, with_blobs};
 pub use contents::Contents;
 pub use error::BlobsError;
 pub use hold::{Hold, RowBlobs};
+pub use pins::{MissingPins, Pins};
 pub use service::part;

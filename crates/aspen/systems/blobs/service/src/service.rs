@@ -22,7 +22,9 @@ const FULL_DELAY: Duration = Duration::from_secs(1);
 /// node's blobs.
 pub fn part(site: &Site, clients: Clients) -> Part {
     let service = BlobService { site: site.clone(), clients };
-    Part::service(service).tables(&[&hold::HOLDS]).work(sweep::run(site.clone()))
+    Part::service(service)
+        .tables(&[&hold::HOLDS, &crate::pins::PINS])
+        .work(sweep::run(site.clone()))
 }
 
 struct BlobService {

@@ -75,8 +75,7 @@ impl Logs {
             // Of two replicas, both are needed; a third one helps even if it ends soon.
             settings.replicas = match nodes.iter().filter(stays).count() {
                 0 | 2 => nodes.len().min(USUAL_REPLICAS),
-                // An even number survives no more failures than the odd one below it.
-                count => (count.min(usual) - 1) | 1,
+                count => self.size_within(count, usual),
             };
             settings.check()?;
         }

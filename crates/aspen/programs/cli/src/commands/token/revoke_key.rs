@@ -28,7 +28,8 @@ pub(crate) struct Arguments {
     /// 2026-03-01T08:00:00Z, or `now`. Choose a time at which the key was still safe. [default: keep none]
     #[arg(long, value_name = "TIME", value_parser = parse_safe_time)]
     keep_before: Option<SafeTime>,
-    /// Keep nodes that the key's tokens have added, by machine, number or key. Name only the nodes that you know.
+    /// Keep nodes that the key's tokens have added, by machine, number or key. Name only the nodes that you
+    /// know.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     keep_member: Vec<String>,
     /// Expunge the members that the key's tokens have added and that are not kept, in the same step.

@@ -115,6 +115,43 @@ fn members_leave_only_without_a_loss() {
 }
 
 #[test]
+fn single_copies_and_members_in_maintenance_stop_a_removal() {
+    let folder = TempDir::new().unwrap();
+    let cluster = Cluster::form(folder.path(), Vec::new(), Shells::default());
+    cluster.admin("log create strict --replicas 3 --min-in-sync 3");
+    assert!(cluster.expect(1, "cluster remove 3").contains("--min-in-sync (strict)"));
+    cluster.expect(0, "log rm strict --yes");
+    cluster.admin("admin enter-maintenance --node 2");
+    retry("the maintenance", || {
+        let ran = cluster.run(&["cluster", "health", "--without", "3"]);
+        if ran.code == 1 { Ok(()) } else { Err(ran.stderr) }
+    });
+    assert!(cluster.expect(1, "cluster remove 3").contains("in maintenance: 2"));
+    cluster.admin("admin exit-maintenance --node 2");
+
+    let file = folder.path().join("file");
+    fs::write(&file, "the only copy").unwrap();
+    let put = cluster.admin(&format!("blob put {} --name only --replicas 1", file.display()));
+    let is_needed = |id: &u64| {
+        cluster.run(&["cluster", "health", "--without", &id.to_string()]).text().contains("(only)")
+    };
+    let holder = retry("the holder", || NODES.into_iter().find(is_needed).ok_or_else(String::new));
+    cluster.kill(holder);
+    cluster.wait_for_health("unhealthy");
+    let remove = format!("cluster remove {holder}");
+    retry("the refusal", || {
+        let text = cluster.run(&remove.split(' ').collect::<Vec<_>>()).stderr;
+        if text.contains("would be lost") && text.contains("(only ") { Ok(()) } else { Err(text) }
+    });
+    cluster.admin(&format!("{remove} --force --yes"));
+    cluster.wait_for_health("unhealthy");
+    let hash = put["hash"].as_str().unwrap();
+    assert!(cluster.expect(1, "cluster lost").contains(&format!("only {hash}")));
+    cluster.expect(0, &format!("blob unpin {hash}"));
+    cluster.wait_for_health("healthy");
+}
+
+#[test]
 fn lost_contents_have_names_and_do_not_look_intact() {
     let folder = TempDir::new().unwrap();
     let flags = ["--s3-port", "0"].map(str::to_owned).into();

@@ -88,7 +88,7 @@ fn two_copies_are_damaged_and_the_third_machine_is_replaced() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
     // Shards of 2+1 do not survive two bad disks.
-    drill.cluster.admin("blob policy shards/ --remove");
+    assert_eq!(drill.cluster.run(&["blob", "policy", "shards/", "--remove"]).code, 0);
     drill.write_all();
     super::retry("whole copies", || {
         let listed = drill.cluster.admin("cluster health --without 1");

@@ -1,0 +1,18 @@
+//! A list of the names of blobs beside the disks. Without one, a blob is forgotten with its last copy.
+
+use std::pin::Pin;
+
+use crate::BlobHash;
+
+/// A change of a [`Catalog`]. It fails with a reason.
+pub type CatalogChange<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+
+/// Knows the names that are not reserved. A name is added before its upload succeeds, and removed before it is
+/// released.
+pub trait Catalog: Send + Sync {
+    /// Notes that a name keeps a blob.
+    fn add<'a>(&'a self, blob: BlobHash, name: &'a str) -> CatalogChange<'a, ()>;
+
+    /// Forgets one name of a blob, or all. Returns how many it had.
+    fn remove<'a>(&'a self, blob: BlobHash, name: Option<&'a str>) -> CatalogChange<'a, usize>;
+}

@@ -2,8 +2,8 @@
 RIGHTS="log-write:daemon-in log-read:daemon-in log-read:daemon-out"
 
 prepare() {
-    create aspen-cli log create daemon-in --replicas 3
-    create aspen-cli log create daemon-out --replicas 3
+    create aspen-cli log create daemon-in
+    create aspen-cli log create daemon-out
     create aspen-cli daemon run native:counter --name probe --input daemon-in --output daemon-out
 }
 

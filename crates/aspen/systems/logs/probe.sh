@@ -3,7 +3,7 @@ RIGHTS="log-read:events log-write:events"
 # Members check the token of a client of logs again after two minutes.
 GRACE_SECONDS=120
 
-prepare() { create aspen-cli log create events --replicas 3; }
+prepare() { create aspen-cli log create events; }
 
 write() { aspen-cli log append events "$SAMPLE"; }
 

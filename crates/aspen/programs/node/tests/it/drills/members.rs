@@ -40,13 +40,15 @@ fn two_of_five_voters_are_killed() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
     let cluster = &drill.cluster;
+    drill.write_all();
+    [4, 5].into_iter().for_each(|id| cluster.add_learner(id));
+    cluster.admin("cluster change-membership 1 2 3 4 5");
+    // The 2+1 shards of one probe promise less than five voters.
+    cluster.admin("blob policy shards/ --erasure 3+2 --after 0s");
+    cluster.wait_for_health("healthy");
+    cluster.admin("cluster health --without 1 --without 2");
     drill.while_writing(|| {
-        [4, 5].into_iter().for_each(|id| cluster.add_learner(id));
-        cluster.admin("cluster change-membership 1 2 3 4 5");
-        // The 2+1 shards of one probe promise less than five voters.
-        cluster.admin("blob policy shards/ --erasure 3+2 --after 0s");
         drill.wait_for_writes();
-        cluster.admin("cluster health --without 1 --without 2");
         [1, 2].into_iter().for_each(|id| cluster.kill(id));
     });
     drill.agrees("degraded");
@@ -74,12 +76,13 @@ fn a_majority_is_lost_and_the_last_member_recovers() {
     // One node has too few shards, and health must know exactly that.
     let losses = drill.losses(PATIENCE / 8);
     assert!(losses.iter().all(|loss| loss.probe == "blobs-shards"), "{losses:?}");
-    cluster.wait_for_health(if losses.is_empty() { "healthy" } else { "unhealthy" });
+    cluster.wait_for_health("unhealthy");
     let lost = cluster.run(&["--json", "cluster", "lost"]).document()["lost"].take();
     let is_of_shards =
         |unit: &serde_json::Value| unit["name"].as_str().unwrap().starts_with("shards/");
     assert!(lost.as_array().unwrap().iter().all(is_of_shards), "{lost}");
-    assert_eq!(lost.as_array().unwrap().is_empty(), losses.is_empty());
+    // The probe stores one blob as shards before its first round.
+    assert!(lost.as_array().unwrap().len() > losses.len(), "{lost} {losses:?}");
 }
 
 #[test]

@@ -114,8 +114,8 @@ impl Store {
         let mut voters = self.0.node.cluster_state().nodes;
         voters.retain(|member| member.is_voter);
         let mut asked = JoinSet::new();
-        for voter in voters.iter().cloned() {
-            let reach = self.0.clone();
+        for voter in &voters {
+            let (reach, voter) = (self.0.clone(), voter.clone());
             asked.spawn(async move {
                 let both = tokio::try_join!(
                     reach.ask(&voter, GetHealth {}),

@@ -214,7 +214,10 @@ impl Monitor {
         };
         faults.extend(found.iter().flat_map(|(survey, _)| survey.faults()));
         let counting = "cannot tell yet whether all data has its copies: they are being counted";
-        faults.extend(found.is_none().then(|| Fault::new(Status::Unknown, "data", counting)));
+        if found.is_none() {
+            faults.extend(self.0.surveys.found_so_far(&question));
+            faults.push(Fault::new(Status::Unknown, "data", counting));
+        }
         faults.iter_mut().for_each(|fault| self.name_program(fault));
         let node = |(node, report): (u64, Option<Report>)| NodeHealth {
             node,

@@ -7,8 +7,7 @@ use crate::BlobHash;
 /// A change of a [`Catalog`]. It fails with a reason.
 pub type CatalogChange<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
 
-/// Knows the names that are not reserved. A name is added before its upload succeeds, and removed before it is
-/// released.
+/// Knows the names that are not reserved. It follows the disks, before an upload or a release succeeds.
 pub trait Catalog: Send + Sync {
     /// Notes that a name keeps a blob.
     fn add<'a>(&'a self, blob: BlobHash, name: &'a str) -> CatalogChange<'a, ()>;

@@ -39,7 +39,12 @@ pub(crate) async fn keep(
         let begun = Instant::now();
         let held = keep_once(peers, request.clone(), may_lower, copied).await?;
         if let Some(catalog) = catalog(peers, Some(&request.name)) {
-            catalog.add(request.blob, &request.name).await.map_err(unlisted)?;
+            let Keep { blob, name, .. } = &request;
+            catalog.add(*blob, name).await.map_err(unlisted)?;
+            // A release may have come between the disks and the catalog.
+            if newest_state(peers, *blob, name).await.is_some_and(|state| state.replicas == 0) {
+                catalog.remove(*blob, Some(name)).await.map_err(unlisted)?;
+            }
         }
         if begun.elapsed() < FRESH {
             return Ok(held);
@@ -169,16 +174,18 @@ pub(crate) async fn release(
             return Err(BlobError::InUse(name));
         }
     }
-    let listed = match catalog(peers, release.name.as_deref()) {
-        Some(catalog) => catalog.remove(release.blob, release.name.as_deref()).await,
-        None => Ok(0),
-    };
-    let listed = listed.map_err(unlisted)?;
     let mut answers: NodeResults<usize> = peers.ask_all("release", &release).await;
-    // The name of a lost blob is in the catalog alone.
-    if listed > 0 && !answers.iter().any(|(_, count)| count.as_ref().is_ok_and(|count| *count > 0))
-    {
-        answers.push((peers.own().0, Ok(listed)));
+    let Some(catalog) = catalog(peers, release.name.as_deref()) else { return Ok(answers) };
+    let is_released = answers.iter().any(|(_, count)| count.as_ref().is_ok_and(|count| *count > 0));
+    if !is_released {
+        answers.extend(peers.absent().into_iter().map(|node| (node.0, Err(absence(node)))));
+    }
+    // A silent node may be the only holder, and would never hear of the release.
+    if is_released || answers.iter().all(|(_, count)| count.is_ok()) {
+        let listed =
+            catalog.remove(release.blob, release.name.as_deref()).await.map_err(unlisted)?;
+        // The name of a lost blob is in the catalog alone.
+        answers.extend((!is_released).then_some((peers.own().0, Ok(listed))));
     }
     Ok(answers)
 }

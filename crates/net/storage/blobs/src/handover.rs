@@ -156,7 +156,7 @@ impl Task for HandoverTask {
         self.failures = if done.is_ok() { 0 } else { self.failures + 1 };
         let problem = done.as_ref().err().filter(|_| self.failures >= PATIENCE);
         peers.note_handover(|now| {
-            now.problem = problem.map(|why| format!("cannot copy blobs: {why}"))
+            now.problem = problem.map(|why| format!("cannot copy blobs: {why}"));
         });
         if done.is_ok() { Duration::ZERO } else { RETRY }
     }

@@ -18,7 +18,7 @@ use crate::{Logs, LogsError, Manifest};
 /// The fault of a replica whose log has no leader.
 pub const NO_LEADER: &str = "no replica leads it: too few of its nodes can be reached";
 /// Time in which a majority confirms the list of names.
-const CONFIRM_TIME: std::time::Duration = std::time::Duration::from_secs(3);
+const CONFIRM_TIME: std::time::Duration = std::time::Duration::from_secs(2);
 /// Pauses before further looks at a log that could have a leader and has none.
 const ELECTION_PAUSES_MS: [u64; 3] = [200, 600, 1_200];
 /// Time in which a new log gets its replicas.

@@ -102,8 +102,8 @@ impl Member {
         members: &[ClusterMember],
     ) -> (Vec<ClusterMember>, Vec<ClusterMember>) {
         let mut asked = JoinSet::new();
-        for member in members.iter().cloned() {
-            let reach = self.reach.clone();
+        for member in members {
+            let (reach, member) = (self.reach.clone(), member.clone());
             asked.spawn(async move {
                 // One lost request must not make a member count as dead.
                 let answers = async || reach.ask(&member, Ping {}).await.is_ok();

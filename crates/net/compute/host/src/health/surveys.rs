@@ -28,6 +28,8 @@ type Done = (Arc<Survey>, Instant);
 struct Run {
     nodes: Nodes,
     result: watch::Receiver<Option<Done>>,
+    /// What it has found so far.
+    partial: Arc<Mutex<Survey>>,
     /// The result before, with the same nodes.
     earlier: Option<Done>,
     is_seen: bool,
@@ -47,7 +49,8 @@ pub(super) struct Surveys(Mutex<BTreeMap<Question, Run>>);
 impl Run {
     fn start(datasets: &[Arc<dyn Dataset>], question: &Question, nodes: Nodes) -> Self {
         let ids: Vec<u64> = nodes.iter().map(|(node, _)| *node).collect();
-        let survey = Mutex::new(Survey::new(question.clone(), &ids));
+        let partial = Arc::new(Mutex::new(Survey::new(question.clone(), &ids)));
+        let survey = partial.clone();
         let counts =
             |dataset: &&Arc<dyn Dataset>| !question.is_for_good || dataset.needs_handover();
         let datasets: Vec<_> = datasets.iter().filter(counts).cloned().collect();
@@ -57,7 +60,7 @@ impl Run {
             done.send_replace(Some((Arc::new(lock(&survey).clone()), Instant::now())));
         });
         let (asked, task) = (Instant::now(), task.abort_handle());
-        Self { nodes, result, earlier: None, is_seen: false, asked, task }
+        Self { nodes, result, partial, earlier: None, is_seen: false, asked, task }
     }
 
     /// Whether it still runs, or its result will do. A step that relies on the answer gets a new one.
@@ -117,6 +120,11 @@ impl Surveys {
             run.is_seen |= done.is_some();
         }
         done.or(earlier).map(|(survey, ended)| (survey, ended.elapsed()))
+    }
+
+    /// The faults that a listing has found so far. One slow dataset must not hide those of the others.
+    pub(super) fn found_so_far(&self, question: &Question) -> Vec<net_health::Fault> {
+        lock(&self.0).get(question).map(|run| lock(&run.partial).faults()).unwrap_or_default()
     }
 
     /// Finds or begins the listing for a question.

@@ -74,7 +74,8 @@ pub(super) async fn warning(rows: &Rows, now_s: u64) -> Result<Option<String>, F
     let state = match authority.not_after_s.checked_sub(now_s) {
         None => "has expired".to_owned(),
         Some(left) if left >= (life / 3).min(30 * 86_400) => return Ok(None),
-        Some(left) => format!("expires within {} days", left.div_ceil(86_400).max(1)),
+        Some(..=86_400) => "expires within a day".to_owned(),
+        Some(left) => format!("expires within {} days", left.div_ceil(86_400)),
     };
     Ok(Some(format!(
         "has a certificate authority that {state}. Move to a new authority, and disable this mount"

@@ -57,6 +57,20 @@ impl Inventory {
         Ok(page)
     }
 
+    /// Units for the names that keep their blob on no disk, although another name may. Each is called by its
+    /// name and its hash, since a release needs the hash.
+    pub async fn missing_names(&self, named: Vec<(BlobHash, String)>) -> Result<Page, String> {
+        let (peers, blobs) = (self.peers()?, named.iter().map(|it| it.0).collect::<Vec<_>>());
+        let (found, silent) = known(&peers, &blobs).await;
+        let is_missing = |(blob, name): &(BlobHash, String)| {
+            found.get(blob).is_none_or(|blob| !blob.names.contains_key(name))
+        };
+        let lost = unit(&peers, None, peers.topology().nodes.len());
+        let unit = |(blob, name)| Unit { name: format!("{name} {blob}"), ..lost.clone() };
+        let units = named.into_iter().filter(is_missing).map(unit).collect();
+        Ok(Page { units, silent, effort: blobs.len() as u64, next: None })
+    }
+
     /// What this node has yet to hand over, if it is being removed.
     pub fn handover(&self) -> Handover {
         self.peers.upgrade().map(|peers| peers.handover()).unwrap_or_default()
@@ -121,7 +135,14 @@ fn unit(peers: &Peers, blob: Option<&BlobInfo>, nodes: usize) -> Unit {
 }
 
 async fn units(peers: &Peers, blobs: &[BlobHash]) -> Page {
-    let (mut page, nodes) = (Page::default(), peers.topology().nodes.len());
+    let ((found, silent), nodes) = (known(peers, blobs).await, peers.topology().nodes.len());
+    let units = blobs.iter().map(|blob| unit(peers, found.get(blob), nodes)).collect();
+    Page { units, silent, ..Page::default() }
+}
+
+/// Those of some blobs that a node keeps, and the nodes that do not answer.
+async fn known(peers: &Peers, blobs: &[BlobHash]) -> (BTreeMap<BlobHash, BlobInfo>, Vec<u64>) {
+    let (mut all, mut unanswered) = (BTreeMap::new(), Vec::new());
     for blobs in blobs.chunks(PAGE) {
         let answers: NodeResults<Vec<Option<Record>>> = peers.ask_present("known", &blobs).await;
         let answers = answers.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
@@ -132,13 +153,12 @@ async fn units(peers: &Peers, blobs: &[BlobHash]) -> Page {
             records.extend(answer.into_iter().flatten().map(|it| ((node, it.hash), it)));
         }
         let found = merged(records.into_iter().map(|((node, _), record)| (node, record)));
-        let find = |blob| found.binary_search_by_key(blob, |it| it.hash).ok().map(|at| &found[at]);
-        page.units.extend(blobs.iter().map(|blob| unit(peers, find(blob), nodes)));
-        page.silent.extend(silent(peers, &answered));
+        all.extend(found.into_iter().map(|blob| (blob.hash, blob)));
+        unanswered.extend(silent(peers, &answered));
     }
-    page.silent.sort_unstable();
-    page.silent.dedup();
-    page
+    unanswered.sort_unstable();
+    unanswered.dedup();
+    (all, unanswered)
 }
 
 /// See [`Blobs::lost`](crate::Blobs::lost). Asks other nodes only about blobs that this node lacks.

@@ -94,21 +94,16 @@ impl MissingPins {
         let range = KeyRange::new(start.start().to_vec(), end.map(Into::into));
         let scan = local(range.map_err(invalid)?);
         let rows = self.site.store.scan(scan.clone()).await?;
-        let missing = self.inventory.missing(rows.entries.iter().filter_map(parse).collect());
+        let missing = self.inventory.missing_names(rows.entries.iter().filter_map(parse).collect());
         let mut page = missing.await.map_err(aspen_api::invalid)?;
         // A name may have been released meanwhile.
         if !page.units.is_empty() {
             let now = self.site.store.scan(scan).await?.entries;
             let kept = rows.entries.iter().filter(|row| now.iter().any(|it| it.key == row.key));
-            let missing = self.inventory.missing(kept.filter_map(parse).map(with_hash).collect());
+            let missing = self.inventory.missing_names(kept.filter_map(parse).collect());
             page = missing.await.map_err(aspen_api::invalid)?;
         }
         let last = rows.entries.last().filter(|_| rows.continuation_token.is_some());
         Ok(Page { next: last.map(|row| row.key.as_bytes().to_vec()), ..page })
     }
-}
-
-/// `blob unpin` needs the hash, and no other command can tell it any more.
-fn with_hash((blob, name): (BlobHash, String)) -> (BlobHash, String) {
-    (blob, format!("{name} {blob}"))
 }

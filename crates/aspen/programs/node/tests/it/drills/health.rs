@@ -147,7 +147,10 @@ fn single_copies_and_members_in_maintenance_stop_a_removal() {
     cluster.wait_for_health("unhealthy");
     let hash = put["hash"].as_str().unwrap();
     assert!(cluster.expect(1, "cluster lost").contains(&format!("only {hash}")));
-    cluster.expect(0, &format!("blob unpin {hash}"));
+    // Another name does not keep the file for the first one.
+    cluster.admin(&format!("blob put {} --name other", file.display()));
+    cluster.expect(1, "cluster lost");
+    cluster.expect(0, &format!("blob unpin {hash} --name only"));
     cluster.wait_for_health("healthy");
 }
 

@@ -188,8 +188,8 @@ impl Monitor {
         (nodes, names)
     }
 
-    /// Answers a question within a few seconds. If nodes are to stop, those in maintenance and those that are
-    /// being removed count as stopped.
+    /// Answers a question within a few seconds. If nodes are to stop, leaving nodes and nodes in maintenance
+    /// count as stopped too.
     pub async fn verdict(&self, question: &Question) -> Verdict {
         let ((nodes, names), mut question) = (self.nodes(), question.clone());
         let conditions = self.0.reconciler.conditions();

@@ -182,7 +182,7 @@ impl Output<'_> {
     }
 }
 
-/// Prints what operators commanded and nodes did. Each call of `deeds` returns those that are new.
+/// Prints what operators commanded and nodes did. Each call of `deeds` returns the new deeds.
 pub async fn run(
     mesh: &Mesh,
     options: &AuditOptions,

@@ -157,7 +157,7 @@ impl Member {
         if !verdict.faults.is_empty() {
             return Err(objection(
                 &verdict,
-                &format!("start all members, or mend the faults below. {FORCE}:"),
+                &format!("start all members, or fix the faults below. {FORCE}:"),
             ));
         }
         if givers.is_empty() {

@@ -10,7 +10,7 @@ use net_types::limits::MAX_OFFER_WAIT;
 use net_types::{EntityId, Instant, NodeId};
 
 use crate::claims::Claims;
-use crate::limits::{MAX_FOUND_SERVICES, OFFER_INTERVAL};
+use crate::limits::{MAX_FOUND_SERVICES, OFFER_INTERVAL, SERVICE_DELAY};
 use crate::offer::parent;
 use crate::own::Own;
 use crate::{Callers, Group, Offer, OfferError, State};
@@ -118,7 +118,8 @@ impl Directory {
         service: &str,
         callers: Callers,
     ) -> Result<(), OfferError> {
-        self.change(cx.now(), |own| drop(own.services.insert(service.to_owned(), callers)))
+        let at = cx.now() + SERVICE_DELAY;
+        self.change(at, |own| drop(own.services.insert(service.to_owned(), callers)))
     }
 
     /// Takes back a service.

@@ -4,6 +4,9 @@ use core::time::Duration;
 
 /// Time between two announcements of what a node offers. What changes meanwhile is told together.
 pub const OFFER_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which a new service waits for further ones. A program adds its methods one by one, and all but the
+/// first would otherwise wait for [`OFFER_INTERVAL`].
+pub const SERVICE_DELAY: Duration = Duration::from_millis(10);
 /// Nodes and groups that may call one service, each.
 pub const MAX_CALLERS: usize = 64;
 /// Services of one node that not every node may call.

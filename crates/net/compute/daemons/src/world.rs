@@ -37,7 +37,7 @@ impl Fault {
     pub(crate) fn of(self, log: &str) -> Self {
         match self {
             Self::Missing => {
-                Self::Passing(format!("{log} does not exist. Create it with `net-mesh log create`"))
+                Self::Passing(format!("{log} does not exist. Create it with `log create`"))
             }
             Self::Passing(reason) => Self::Passing(format!("{log}: {reason}")),
             Self::Final(reason) => Self::Final(format!("{log}: {reason}")),

@@ -145,7 +145,12 @@ impl Peers {
             };
             self.store.run(read).await?;
         }
-        self.complete_at(&record, copied, is_move).await.map(|()| vec![self.own().0])
+        self.complete_at(&record, copied, is_move).await?;
+        // After the record is written: a handover that begins later finds it.
+        match self.is_leaving() {
+            true => Err(BlobError::Unreachable(format!("node {} is being removed", self.own()))),
+            false => Ok(vec![self.own().0]),
+        }
     }
 
     /// Has as many nodes store a blob as its names ask for, once this node has it. Returns all that have it
@@ -158,8 +163,7 @@ impl Peers {
         let (mut topology, mut doubtful) = (self.topology(), self.doubtful());
         let conditions = self.reconciler.conditions();
         let wanted = copies(record.wanted(), &conditions);
-        let mut held: Vec<NodeId> =
-            [self.own()].into_iter().filter(|own| !conditions.is_leaving(*own)).collect();
+        let mut held: Vec<NodeId> = (!self.is_leaving()).then(|| self.own()).into_iter().collect();
         let mut chosen = held.clone();
         let (mut copying, mut last) = (FuturesUnordered::new(), None);
         loop {
@@ -206,7 +210,7 @@ impl Peers {
     /// Tells a node that wants to give a blob up what this node keeps of it. Takes over its names first.
     pub(crate) async fn vouch(&self, theirs: Record) -> BlobResult<Option<Holding>> {
         // Before the record is read: the other order would miss a departure that ends in between.
-        if lock(&self.leaving).contains(&theirs.hash) {
+        if self.is_leaving() || lock(&self.leaving).contains(&theirs.hash) {
             return Ok(None);
         }
         let vouch = move |store: &Store| {

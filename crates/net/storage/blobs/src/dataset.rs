@@ -19,6 +19,8 @@ use crate::{BlobHash, BlobInfo, Reserved};
 
 /// Time after a blob has got a name in which its copies may still be on their way.
 const UPLOAD_MS: u64 = 10_000;
+/// Bytes that a slow upload copies in a millisecond.
+const UPLOAD_BYTES_PER_MS: u64 = 1_000;
 
 /// Tells who holds blobs, while the node stores some. Cheap to clone.
 #[derive(Clone)]
@@ -90,10 +92,18 @@ impl Dataset for Inventory {
             let asked = peers.present();
             let listed = list_at(&peers, asked.clone(), after).await;
             let nodes = peers.topology().nodes.len();
+            let conditions = peers.reconciler.conditions();
             let unit = |blob: &BlobInfo| {
+                let age_ms = blob.named_ms.values().map(|at| unix_ms().abs_diff(*at)).min()?;
+                // An upload through a node that is being removed does not rely on that node's copy.
+                if age_ms < UPLOAD_MS + blob.bytes / UPLOAD_BYTES_PER_MS
+                    && blob.nodes.iter().any(|node| conditions.is_leaving(NodeId(*node)))
+                {
+                    return None;
+                }
                 let name = blob.names.keys().find(|name| !(self.is_skipped)(name))?;
                 let mut unit = Unit { name: name.clone(), ..unit(&peers, Some(blob), nodes) };
-                if blob.named_ms.values().any(|at| unix_ms().abs_diff(*at) < UPLOAD_MS) {
+                if age_ms < UPLOAD_MS {
                     unit.wanted = unit.wanted.min(blob.nodes.len() + blob.damaged.len());
                 }
                 Some(unit)

@@ -113,6 +113,11 @@ async fn keep_once(
         peers.complete(&record, copied).await?;
         spread.await
     };
+    // The removal began during the upload, and its handover may have passed this blob.
+    let (held, fault) = match peers.is_leaving() && held.contains(&peers.own()) {
+        true => peers.spread(&record, copied).await,
+        false => (held, fault),
+    };
     let need = if replicas > 0 { replicas } else { majority(peers, &record) };
     if need > held.len() {
         let fault = fault.or_else(|| peers.absent().first().copied().map(absence)).or_else(|| {

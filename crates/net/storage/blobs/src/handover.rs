@@ -2,8 +2,9 @@
 //!
 //! The node keeps its own copies, so a removal can be called off at any time.
 //!
-//! Invariant: a blob is handed over only after each holder that stays has read its pieces. The copy that goes
-//! may be the only one without unnoticed damage.
+//! Invariants: a blob is handed over only after each holder that stays has read its pieces, since the copy that
+//! goes may be the only one without unnoticed damage. The node confirms no copy meanwhile, to an upload or to a
+//! move. So one pass over its records finds all blobs that rely on it, while writes go on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,11 @@ pub(crate) struct HandoverTask {
 }
 
 impl Peers {
+    /// Whether this node is being removed.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.reconciler.conditions().is_leaving(self.own())
+    }
+
     /// The nodes that are being removed, if this node is one of them.
     fn leavers(&self) -> Option<Vec<NodeId>> {
         let conditions = self.reconciler.conditions();

@@ -125,6 +125,11 @@ impl Unit {
         whole < self.wanted.min(nodes) && self.code.is_none_or(|code| whole + shards < code.total)
     }
 
+    /// Whether it lacks more copies than an upload may leave to the repair: a minority.
+    pub(crate) fn lacks_most(&self, gone: &[u64], nodes: usize) -> bool {
+        self.is_short(gone, nodes) && self.parts(gone).0 <= self.wanted.min(nodes) / 2
+    }
+
     pub(crate) fn has_quorum(&self, gone: &[u64]) -> bool {
         let votes = |it: &&Holder| self.members.contains(&it.node) && !gone.contains(&it.node);
         self.holders.iter().filter(votes).count() >= self.quorum

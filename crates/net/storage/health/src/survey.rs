@@ -81,7 +81,7 @@ impl Finding {
         let status = || format!("log status {}", crate::verdict::quoted(first));
         match (self, kind == "log") {
             (Self::Is(Condition::Short), is_log) => (
-                "The nodes make new copies as soon as enough of them answer and have room",
+                "The nodes make new copies as soon as enough of them answer, have room and no cordon",
                 if is_log { status() } else { String::new() },
             ),
             (Self::Is(Condition::Stopped) | Self::CannotMove, true) => (
@@ -94,7 +94,10 @@ impl Finding {
             (Self::Is(Condition::Lost), _) => {
                 ("Restore from a backup, or delete", "cluster lost".to_owned())
             }
-            _ => ("", String::new()),
+            (Self::Is(Condition::Sound) | Self::CannotMove | Self::MayBeLost, _)
+            | (Self::WouldBeUnreadable | Self::WouldStop | Self::WouldBeAtRisk, _)
+            | (Self::WouldBeLost | Self::NeedsMoreNodes | Self::WouldHaveNoHost, _)
+            | (Self::NotHandedOver, _) => ("", String::new()),
         }
     }
 }
@@ -191,7 +194,7 @@ impl Survey {
             _ if unit.fewest_nodes > self.nodes => Some(Finding::NeedsMoreNodes),
             _ if !unit.has_quorum(&[]) => Some(Finding::CannotMove),
             _ if !unit.has_quorum(gone) => Some(Finding::WouldStop),
-            _ if is_held && (is_member || unit.is_short(gone, self.nodes)) => {
+            _ if is_held && (is_member || unit.lacks_most(gone, self.nodes)) => {
                 Some(Finding::NotHandedOver)
             }
             _ => None,
@@ -284,7 +287,9 @@ mod tests {
     fn a_node_may_leave_once_others_have_all_its_data() {
         for (unit, silent, expected) in [
             (blob(&[1, 2, 3, 4]), &[][..], None),
-            (blob(&[1, 2, 3]), &[], Some(Finding::NotHandedOver)),
+            (blob(&[1, 2, 3]), &[], None),
+            (blob(&[1, 2]), &[], Some(Finding::NotHandedOver)),
+            (shards(&[1, 2, 3, 4]), &[], Some(Finding::NotHandedOver)),
             (blob(&[1]), &[], Some(Finding::WouldBeLost)),
             (blob(&[2]), &[1], None),
             (blob(&[]), &[1], Some(Finding::MayBeLost)),

@@ -36,6 +36,7 @@ fuzz_target!(|input: &[u8]| {
     aspen_dns::each_request(&mut check);
     aspen_jobs::each_request(&mut check);
     aspen_schedules::each_request(&mut check);
+    aspen_backup::each_request(&mut check);
     aspen_forge::requests::each_request(&mut check);
     aspen_table::requests::each_request(&mut check);
     aspen_hooks::each_request(&mut check);

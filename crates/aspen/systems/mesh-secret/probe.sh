@@ -2,6 +2,7 @@
 RIGHTS="full:mesh-secret/"
 
 prepare() {
+    aspen-cli --json cluster status | grep -o '[0-9a-f]\{64\}' >members
     [ -e old ] || { aspen-cli cluster ticket >ticket && mv ticket old; }
     # This fails if an earlier attempt has begun the change. An old ticket no longer gets the new one then.
     aspen-cli cluster rotate-secret || true
@@ -9,6 +10,14 @@ prepare() {
     [ ! -s ticket ] && aspen-cli cluster ticket >new
 }
 
-write() { aspen-cli --ticket old kv set "mesh-secret/$SAMPLE" "$SAMPLE"; }
+# A ticket works only while one of its members is left.
+with() {
+    ticket=$1 status=$(aspen-cli --json cluster status) || return 6
+    shift
+    echo "$status" | grep -qFf members || ticket=$ASPEN_TICKET
+    aspen-cli --ticket "$ticket" "$@"
+}
 
-check() { aspen-cli --ticket new kv get "mesh-secret/$SAMPLE"; }
+write() { with old kv set "mesh-secret/$SAMPLE" "$SAMPLE"; }
+
+check() { with new kv get "mesh-secret/$SAMPLE"; }

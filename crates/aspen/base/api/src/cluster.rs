@@ -1,12 +1,11 @@
 //! Requests about a node and its cluster, and their results.
 
-use bytes::Bytes;
 use net_types::{EntityId, NodeId, PeerAddr};
 
 use crate::limits::{
-    BACKUP_PART_BYTES, MAX_CLUSTER_PEERS, MAX_CREDENTIAL_KINDS, MAX_CREDENTIAL_NAME_BYTES,
-    MAX_HEALTH_REASON_BYTES, MAX_HEALTH_REASONS, MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES,
-    MAX_NAMED_CREDENTIALS, MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
+    MAX_CLUSTER_PEERS, MAX_CREDENTIAL_KINDS, MAX_CREDENTIAL_NAME_BYTES, MAX_HEALTH_REASON_BYTES,
+    MAX_HEALTH_REASONS, MAX_LISTED_TOKEN_KEYS, MAX_MACHINE_NAME_BYTES, MAX_NAMED_CREDENTIALS,
+    MAX_TEXT_ANSWER_BYTES, MAX_VOTERS,
 };
 use crate::request::Consistency;
 use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
@@ -211,18 +210,6 @@ record! {
     pub struct SnapshotResult {
         /// The last entry in the newest snapshot, which may still be the one before.
         pub snapshot_index: Option<u64>,
-    }
-
-    /// A part of a backup.
-    pub struct BackupPart {
-        /// The BLAKE3 hash of the whole file.
-        pub id: Bytes [32],
-        /// Bytes of the whole file.
-        pub len: u64,
-        /// The revision that it holds.
-        pub revision: Revision,
-        /// The part; none is left if it is empty.
-        pub bytes: Bytes [BACKUP_PART_BYTES],
     }
 
     /// The public key of a node that is or was a member. The cluster accepts the tokens that it has signed.
@@ -512,20 +499,6 @@ request! {
     reply: SnapshotResult;
     kind: |_| Kind::Node;
     needs: |_| Needs::Admin("change the cluster");
-
-    /// Reads a part of a backup: the state of the cluster at one revision, leases and history included.
-    ///
-    /// `CONFLICT` if another backup has begun since, or another node leads.
-    pub struct ReadBackup {
-        /// The backup; absent begins one, at the newest revision.
-        pub id: Option<Bytes> [32],
-        /// Where the part begins.
-        pub offset: u64,
-    }
-    number: family::CLUSTER, 12;
-    reply: BackupPart;
-    kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| Needs::Admin("back up the cluster");
 
     /// Lists the keys that sign tokens. `FEATURE_DISABLED` if the node's settings name the trusted keys.
     pub struct ListTokenKeys {

@@ -373,17 +373,6 @@ impl LeaseId {
     }
 }
 
-impl Revision {
-    /// A cluster that is restored or rescued continues at the next multiple of this, far above what the old one
-    /// can have written since.
-    pub const ERA: u64 = 1 << 40;
-
-    /// Whether the cluster was restored or rescued between an earlier revision and this one.
-    pub fn is_restored_since(self, earlier: Self) -> bool {
-        self.0 / Self::ERA > earlier.0 / Self::ERA
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -100,8 +100,6 @@ const _: () = assert!(MAX_WAITS_PER_CLIENT < MAX_IN_FLIGHT_PER_CALLER);
 
 /// Bytes of a row's key: a key of the store, escaped, with what stands around it.
 pub const MAX_TREE_KEY_BYTES: usize = 2 * MAX_SERVICE_KEY_BYTES + 32;
-/// Bytes of one part of a backup.
-pub const BACKUP_PART_BYTES: usize = 4 << 20;
 /// Bytes of the prefix in a right over named things, such as logs or repositories. It is part of a token.
 pub const MAX_SCOPE_PREFIX_BYTES: usize = 256;
 /// Bytes of a team's name in the store. Each entry of the team's writes has it.

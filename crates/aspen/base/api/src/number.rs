@@ -54,6 +54,8 @@ pub mod family {
     pub const FORGE: u16 = 730;
     /// Pipelines.
     pub const CI: u16 = 740;
+    /// Backups.
+    pub const BACKUP: u16 = 750;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -83,6 +85,7 @@ pub mod family {
             HOOK => "the hook service",
             FORGE => "the forge",
             CI => "the pipeline service",
+            BACKUP => "the backup service",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

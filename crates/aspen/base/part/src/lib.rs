@@ -6,6 +6,7 @@
 //! A part with doors or web pages is a `WebPart` of `aspen-door`. That is another crate so that programs which
 //! use the requests of a system link no HTTP server.
 
+mod era;
 mod part;
 mod passes;
 mod reference;
@@ -14,8 +15,9 @@ pub mod testing;
 
 pub use aspen_auth::has_ended;
 pub use aspen_table::AnyStore;
+pub use era::{QUIET, released};
 pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::Passes;
 pub use reference::Reference;
-pub use site::{Ports, Signer, Site, TokenCheck, TokenPolicy};
+pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};

@@ -27,7 +27,7 @@ pub struct Tables(Arc<OnceLock<Vec<&'static dyn AnyTable>>>);
 impl Tables {
     /// Sets the list, once all parts are known. The error names a table that [`check_tables`] refuses.
     pub fn set(&self, mut all: Vec<&'static dyn AnyTable>) -> Result<(), String> {
-        all.push(&aspen_table::REPLIES);
+        all.extend([&aspen_table::REPLIES as &dyn AnyTable, &crate::era::ERA, &crate::QUIET]);
         check_tables(&all)?;
         self.0.set(all).map_err(|_| "the tables of a node do not change".to_owned())
     }

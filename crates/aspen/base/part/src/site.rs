@@ -8,6 +8,7 @@ use aspen_api::codec::Wire;
 use aspen_api::service::{BoxFuture, Caller, Member, Origin, Others};
 use aspen_api::{ApiError, Lineage, RequestId};
 use aspen_auth::Verified;
+use aspen_kv::export::FrozenRows;
 use aspen_table::{AnyStore, Transactor, Txn};
 use bytes::Bytes;
 use net_blobs::{BlobKey, Blobs};
@@ -24,6 +25,10 @@ pub type Signer = Arc<dyn Fn(&'static [u8], &[u8]) -> [u8; 64] + Send + Sync>;
 /// `UNAUTHORIZED` if it is not valid, or was revoked.
 pub type TokenCheck =
     Arc<dyn Fn(Origin, Bytes) -> BoxFuture<'static, Result<Verified, ApiError>> + Send + Sync>;
+
+/// Gives all rows of the store at its newest revision.
+pub type Freezer =
+    Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn FrozenRows>, ApiError>> + Send + Sync>;
 
 /// Which callers of a door need a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +72,8 @@ pub struct Site {
     pub store: AnyStore,
     /// The same store for foreign code, such as plugins. It refuses writes of the rows that give rights.
     pub guarded_store: AnyStore,
+    /// The same store for a backup.
+    pub freeze_rows: Freezer,
     /// The blobs that the members store for each other. They answer once the node has started.
     pub blobs: Blobs,
     /// The key that encrypts the blobs on this node's disk, if they are encrypted. The system that has the seal

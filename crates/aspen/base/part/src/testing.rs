@@ -70,6 +70,9 @@ pub async fn site(
     Ok(Site {
         guarded_store: store.clone(),
         store,
+        freeze_rows: Arc::new(|| {
+            Box::pin(ready(Err(aspen_api::invalid("only a node makes backups"))))
+        }),
         blobs: Blobs::through(&mesh, mesh.node_id()),
         blob_key: None,
         room: net_disk::Room::default(),

@@ -30,7 +30,7 @@ pub use any_store::AnyStore;
 pub use column::Column;
 pub use key::{Hex, KeyPart, KeyWriter, Only, RowKey, StartsWith};
 pub use scan::{Change, Page, Scan, count_damaged};
-pub use table::{AnyTable, Digest, Row, Table, check_tables};
+pub use table::{AnyTable, Digest, PartRole, Row, Table, check_tables};
 pub use txn::Txn;
 pub use update::{REPLIES, Transactor};
 pub use watch::{Update, Watch};

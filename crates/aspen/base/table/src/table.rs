@@ -39,6 +39,7 @@ pub struct Table<K: 'static, V: 'static> {
     decode: fn(Bytes) -> Result<V, String>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
     kind: Option<&'static str>,
+    part_of: Option<(&'static str, PartRole)>,
     aliases: Option<AliasesOf<K, V>>,
     credentials: Option<(&'static str, CredentialOf<K, V>)>,
     columns: &'static [Column<K, V>],
@@ -52,6 +53,17 @@ impl<K, V> Clone for Table<K, V> {
 }
 
 impl<K, V> Copy for Table<K, V> {}
+
+/// What a table is to the things of a kind. See [`Table::part_of`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartRole {
+    /// It has one row for each thing. A root with aliases is restored only if it is absent.
+    Root,
+    /// It has the contents.
+    Contents,
+    /// A row says that the contents are being deleted. No restore begins meanwhile.
+    Removal,
+}
 
 /// A row as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +130,7 @@ impl<K, V> Table<K, V> {
             decode,
             blobs: None,
             kind: None,
+            part_of: None,
             aliases: None,
             credentials: None,
             columns: &[],
@@ -160,6 +173,13 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn known_as(self, kind: &'static str) -> Self {
         Self { kind: Some(kind), ..self }
+    }
+
+    /// Lets users restore single things of a kind, such as a `bucket`, from a backup. The first part of each key
+    /// is the name of such a thing, or an [alias](Self::aliases) in its root.
+    #[must_use]
+    pub const fn part_of(self, kind: &'static str, role: PartRole) -> Self {
+        Self { part_of: Some((kind, role)), ..self }
     }
 
     /// Declares the names that rows give to the ids in the keys of other tables, as pairs of id and name.
@@ -299,6 +319,9 @@ pub trait AnyTable: Send + Sync {
     /// See [`Table::known_as`].
     fn kind(&self) -> Option<&'static str>;
 
+    /// See [`Table::part_of`].
+    fn owner(&self) -> Option<(&'static str, PartRole)>;
+
     /// Whether its rows have [aliases](Table::aliases).
     fn has_aliases(&self) -> bool;
 
@@ -350,6 +373,10 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
 
     fn kind(&self) -> Option<&'static str> {
         self.kind
+    }
+
+    fn owner(&self) -> Option<(&'static str, PartRole)> {
+        self.part_of
     }
 
     fn has_aliases(&self) -> bool {

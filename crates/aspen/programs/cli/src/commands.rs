@@ -1,6 +1,7 @@
 //! The commands. A file has what can be typed, whose help ends with examples, and what carries it
 //! out: requests in, outcomes out.
 
+mod backup;
 mod barrier;
 mod ci;
 mod cluster;
@@ -194,6 +195,8 @@ pub(crate) enum OfCluster {
     /// Read jobs, repositories, objects and more as tables.
     #[command(subcommand)]
     Table(table::TableCommand),
+    /// Back up all data, and bring it back.
+    Backup(backup::BackupArguments),
     /// Inspect and change the cluster.
     Cluster(ClusterArguments),
     /// Watch the cluster live: members, rates, latencies, holders of locks, queues and services.
@@ -225,6 +228,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         OfCluster::Cluster(arguments) => cluster::check(&arguments.command),
         OfCluster::Plugin(command) => plugin::check(command),
         OfCluster::Lease(_)
+        | OfCluster::Backup(_)
         | OfCluster::Counter(_)
         | OfCluster::Lock(_)
         | OfCluster::RwLock(_)
@@ -295,6 +299,7 @@ pub(crate) async fn run(
         OfCluster::PluginKeys(command) => plugin_keys::run(client, command).await,
         OfCluster::Mesh(command) => mesh::run(client, token, command).await,
         OfCluster::Cluster(command) => cluster::run(client, command).await,
+        OfCluster::Backup(arguments) => Box::pin(arguments.run(Some(client))).await,
         OfCluster::Table(command) => table::run(client, command).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
         OfCluster::Token(command) => token::run(client, command).await,

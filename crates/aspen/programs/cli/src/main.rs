@@ -90,6 +90,15 @@ fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
     {
         return outcome;
     }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::not_connected(format!("cannot start: {error}")))?;
+    if let OfCluster::Backup(arguments) = &command
+        && arguments.is_offline()
+    {
+        return runtime.block_on(arguments.run(None));
+    }
     if let OfCluster::Repo(command) = &command {
         cli.ticket = command.ticket().or(cli.ticket);
     }
@@ -111,10 +120,6 @@ fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
         token: token.or(saved).map(|token| token.record().clone()),
         ..ClientOptions::default()
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::not_connected(format!("cannot start: {error}")))?;
     let is_json = cli.json;
     runtime.block_on(async {
         let client = Client::connect(&ticket, options)

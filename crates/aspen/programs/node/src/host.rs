@@ -8,7 +8,7 @@ use aspen_door::Tls;
 use aspen_logs::{ListId, LogService};
 use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;
-use net_blobs::{Access, StorageOptions, Teams};
+use net_blobs::{Access, Credentials, StorageOptions, Teams};
 use net_host::health::Monitor;
 use net_host::{Host, HostError, HostOptions};
 use net_node::NodeId;
@@ -43,18 +43,25 @@ fn list_id(site: Site) -> ListId {
     })
 }
 
-/// Stores logs and blobs and runs daemons for the members of the cluster, and for clients that were let in.
-pub(crate) async fn start(
+/// The node ids of the members.
+fn members(node: &ClusterNode) -> net_blobs::Members {
+    let node = node.clone();
+    Arc::new(move || {
+        node.cluster_state().nodes.iter().map(|member| member.addr.entity_id.node_id()).collect()
+    })
+}
+
+/// Stores logs and blobs for the members of the cluster, and for clients that were let in.
+pub(crate) async fn open(
     site: &Site,
     node: &ClusterNode,
     clients: &Clients,
-    (cache_bytes, tls): (Option<u64>, Option<&Tls>),
-    services: Services,
-) -> Result<(Host, Monitor), HostError> {
-    let (asked, mesh) = (node.clone(), &site.mesh);
-    let members = Arc::new(move || {
-        let members = asked.cluster_state().nodes;
-        members.iter().map(|member| member.addr.entity_id.node_id()).collect::<Vec<_>>()
+    cache_bytes: Option<u64>,
+) -> Result<Host, HostError> {
+    let (members, others) = (members(node), site.others.clone());
+    let credentials: Credentials = Arc::new(move |path| {
+        let others = others.clone();
+        Box::pin(async move { aspen_backup::credentials(&others, path).await })
     });
     let (known, users) = (members.clone(), clients.blobs.clone());
     let access = move |id: NodeId| match known().contains(&id) {
@@ -74,6 +81,7 @@ pub(crate) async fn start(
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
         catalog: Some(Arc::new(aspen_blobs::Pins(site.clone()))),
+        credentials: Some(credentials),
         members: Some(members.clone()),
         room: Some(site.room.clone()),
         cache_bytes,
@@ -81,21 +89,33 @@ pub(crate) async fn start(
         ..StorageOptions::default()
     };
     let id = list_id(site.clone());
-    let (logs, daemons) = aspen_logs::options(node.store(), id, members.clone(), &clients.logs);
-    let users = clients.logs.clone();
-    let (watchers, known) = (users.clone(), members.clone());
-    let may_ask = move |id: NodeId| users.may_ask(id) || members().contains(&id);
-    // It names all daemons and logs, of which a client may have a right to some alone.
-    let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
+    let (logs, daemons) = aspen_logs::options(node.store(), id, members, &clients.logs);
     let creators = clients.logs.clone();
     let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
     let logs = net_redex::StorageOptions { teams: teams.clone(), room: site.room.clone(), ..logs };
     let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, ..daemons };
     let remains = Some(maintenance::remains(node));
     let options = HostOptions { logs, blobs, daemons, secret: None, remains };
-    let mut host = Host::start(mesh, &site.folder, options).await?;
-    host.answer(mesh, may_ask)?;
-    let health = health::options(site, node, services, (host.blobs().inventory(), tls));
-    let monitor = host.show(mesh, may_watch, health)?;
-    Ok((host, monitor))
+    Host::open(&site.mesh, &site.folder, options).await
+}
+
+/// Runs daemons, and answers questions about the mesh and its health.
+pub(crate) fn run(
+    host: &mut Host,
+    (site, node): (&Site, &ClusterNode),
+    clients: &Clients,
+    tls: Option<&Tls>,
+    services: Services,
+) -> Result<Monitor, HostError> {
+    let (mesh, users, members) = (&site.mesh, clients.logs.clone(), members(node));
+    let (watchers, known) = (users.clone(), members.clone());
+    host.run(mesh)?;
+    host.answer(mesh, move |id| users.may_ask(id) || members().contains(&id))?;
+    // It names all daemons and logs, of which a client may have a right to some alone.
+    let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
+    host.show(
+        mesh,
+        may_watch,
+        health::options(site, node, services, (host.blobs().inventory(), tls)),
+    )
 }

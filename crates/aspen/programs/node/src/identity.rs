@@ -5,7 +5,7 @@
 //! node_id    the number in the consensus group, decimal   created once
 //! mesh_key   the mesh secret; see aspen-mesh-secret       replaced when another is given
 //! address    the UDP address that other members know      replaced when they know another
-//! forming    empty, or "restore"                          until the cluster begun here has formed
+//! forming    empty                                        until the cluster begun here has formed
 //! ```
 //!
 //! All are readable by their owner alone. If others can read a secret, that is mended before it is used.
@@ -51,9 +51,6 @@ pub(crate) enum IdentityError {
          node, leave --existing out of its first start"
     )]
     Absent,
-    /// A cluster was to begin from a backup, and did not.
-    #[error("a restore into it was interrupted: run it again with --restore FILE")]
-    Unrestored,
     /// The settings name another node.
     #[error("this data folder belongs to node {folder}, the settings say {asked}")]
     OtherNode { folder: MemberId, asked: MemberId },
@@ -67,8 +64,6 @@ pub(crate) struct Identity {
     /// Whether the node is to begin a cluster of its own: the folder is new, or an earlier start
     /// ended before the cluster had formed.
     pub(crate) is_forming: bool,
-    /// Whether that cluster is to begin from a backup.
-    pub(crate) is_restoring: bool,
 }
 
 const KEY_FILE: &str = "node_key";
@@ -76,8 +71,6 @@ const ID_FILE: &str = "node_id";
 const SECRET_FILE: &str = MESH_KEY_FILE;
 const ADDRESS_FILE: &str = "address";
 const FORMING_FILE: &str = "forming";
-/// What that file says if the cluster begins from a backup.
-const RESTORING: &str = "restore";
 
 /// A new secret.
 pub(crate) fn random() -> [u8; 32] {
@@ -111,7 +104,7 @@ impl Identity {
             remove(folder, FORMING_FILE)?;
         } else if !has(folder, KEY_FILE)? {
             // Before the key: a folder with a key and without this file waits to be added.
-            write(folder, FORMING_FILE, settings.restore.as_ref().map_or("", |_| RESTORING))?;
+            write(folder, FORMING_FILE, "")?;
         }
         let forming = read(folder, FORMING_FILE)?;
         let key = net_crypto::load_or_create(&folder.join(KEY_FILE), random)?;
@@ -133,13 +126,20 @@ impl Identity {
             }
         };
         let secrets = mesh_secrets(folder, settings)?;
-        Ok(Self {
-            keypair: key.keypair,
-            member_id,
-            secrets,
-            is_forming: forming.is_some(),
-            is_restoring: forming.is_some_and(|text| text == RESTORING),
-        })
+        Ok(Self { keypair: key.keypair, member_id, secrets, is_forming: forming.is_some() })
+    }
+
+    /// Has a restored cluster derive its keys from the first secret of the old one, so that its daemons and
+    /// webhooks continue. Its tickets have the new secret.
+    pub(crate) fn inherit(
+        &mut self,
+        folder: &Path,
+        first: MeshSecret,
+    ) -> Result<(), IdentityError> {
+        let mut lines = SecretLines::new(key_text(&self.secrets.current));
+        lines.first = Some(key_text(&first));
+        self.secrets.first = first;
+        write(folder, SECRET_FILE, &lines.to_string())
     }
 
     /// Notes that the cluster has formed.

@@ -19,6 +19,7 @@ mod members;
 mod parts;
 mod protected;
 mod recover;
+mod restore;
 mod run_error;
 mod settings;
 mod settings_file;

@@ -8,18 +8,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::Level;
 use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
-use aspen_cluster::disk::{Disk, DiskFile, FolderLock, FsDisk, MemoryDisk, Room, is_full};
+use aspen_cluster::disk::{Disk, FolderLock, FsDisk, MemoryDisk, Room, is_full};
 use aspen_cluster::{
-    ClusterConfig, ClusterNode, ClusterServices, MeshTransport, Refused, RequestServer,
-    check_backup, core_services,
+    BackupRows, ClusterConfig, ClusterNode, ClusterServices, MeshTransport, Refused, RequestServer,
+    core_services,
 };
 use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
 use aspen_kv::Intercepted;
-use aspen_logs::forget_names;
-use aspen_mesh_secret::forget_secrets;
 use aspen_part::{AnyStore, InvalidSetting, Ports, Site, Tables, TokenPolicy};
+use net_backup::Rebuild;
 use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
 use net_door::Doors;
@@ -37,11 +35,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::address::{reachable, route_out};
 use crate::host::{self, Clients};
 use crate::http::{self, HttpSettings};
-use crate::identity::{Identity, IdentityError, random};
+use crate::identity::{Identity, random};
 use crate::machine::{self, Machines};
 use crate::maintenance;
 use crate::members::{Guard, Member};
 use crate::protected::Protected;
+use crate::restore;
 use crate::run_error::RunError;
 use crate::settings::{Settings, SettingsError, StorageBackend};
 use crate::status::{self, Cluster, ClusterAccess, StatusService};
@@ -93,24 +92,9 @@ impl Parts {
     pub(crate) async fn start(settings: Settings, pool: Handle) -> Result<Self, RunError> {
         Self::outlive_file_limits()?;
         let mut doors = doors(&settings.http)?.on(pool.clone());
-        let backup = settings.restore.as_deref();
-        let backup = backup.map(|path| self::backup(path, settings.top_level)).transpose()?;
+        let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
-        let path = || folder.display().to_string();
-        if settings.is_existing {
-            Identity::ensure_exists(&folder)?;
-        }
-        if net_redex::has_older_logs(&folder) {
-            return Err(RunError::OlderLogs { path: path() });
-        }
-        let disk =
-            FsDisk::open(&folder).map_err(|source| RunError::Folder { path: path(), source })?;
-        let lock = FolderLock::acquire(&folder)
-            .map_err(|source| RunError::Locked { path: path(), source })?;
-        // Work on the disk that has begun may outlive the node, but not the process.
-        std::mem::forget(lock);
-        let joins = settings.ticket.is_some() || !settings.peers.is_empty();
-        let identity = Identity::load(&folder, &settings, joins)?;
+        let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
         let root_token = settings.tokens.write_root_token(&identity.keypair);
         root_token.map_err(RunError::RootToken)?;
         let known = Identity::known_address(&folder)?;
@@ -122,6 +106,8 @@ impl Parts {
         located.map_err(|error| crate::settings::value("--zone", error))?;
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
+        let backup =
+            rebuild.as_ref().filter(|_| identity.is_forming).map(|it| restore::rows(it, &pool));
         let disk = NodeDisk { disk, has_run: known.is_some(), backup };
         let machines = Machines::of(&mesh, &folder);
         let guard = Arc::new(Guard::default());
@@ -148,10 +134,18 @@ impl Parts {
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
         introduce_peers(&settings, &mesh);
         if identity.is_forming {
-            form(&node, &identity, &folder).await?;
+            form(&node, &site, rebuild.as_ref()).await?;
         }
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
+        let own_services = server.services(Origin::Process);
+        let mut host = host::open(&site, &node, &clients, settings.blob_cache_bytes).await?;
+        if let Some(rebuild) = rebuild {
+            restore::fill(&site, &host, rebuild).await?;
+        }
+        let tls = settings.http.tls.as_ref();
+        let monitor = host::run(&mut host, (&site, &node), &clients, tls, own_services.clone())?;
+        crate::recover::finish(&site, &node, &host).await?;
         let callers =
             settings.http.services(&server, settings.tokens.is_required, &site.check_token);
         let mut pages = http::pages(settings.http.origin() == Origin::Process);
@@ -161,11 +155,6 @@ impl Parts {
         let http = doors.open(door, settings.http.config()).await?;
         http::publish_address(&folder, http);
         metrics.register(machine::collector(settings.http.page(http, own)))?;
-        let own_services = server.services(Origin::Process);
-        let options = (settings.blob_cache_bytes, settings.http.tls.as_ref());
-        let (host, monitor) =
-            host::start(&site, &node, &clients, options, own_services.clone()).await?;
-        crate::recover::finish(&folder, &node, &host).await?;
         metrics.register(monitor.collector())?;
         let reach =
             ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
@@ -270,6 +259,33 @@ fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
     node.is_voter && !node.is_leader
 }
 
+/// Locks the data folder, and reads or creates the node's identity.
+fn open_folder(
+    settings: &Settings,
+    rebuild: Option<&Rebuild>,
+) -> Result<(FsDisk, Identity), RunError> {
+    let folder = &settings.data_dir;
+    let path = || folder.display().to_string();
+    if settings.is_existing {
+        Identity::ensure_exists(folder)?;
+    }
+    if net_redex::has_older_logs(folder) {
+        return Err(RunError::OlderLogs { path: path() });
+    }
+    let disk = FsDisk::open(folder).map_err(|source| RunError::Folder { path: path(), source })?;
+    let lock =
+        FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
+    // Work on the disk that has begun may outlive the node, but not the process.
+    std::mem::forget(lock);
+    rebuild.map_or(Ok(()), Rebuild::begin)?;
+    let joins = settings.ticket.is_some() || !settings.peers.is_empty();
+    let mut identity = Identity::load(folder, settings, joins)?;
+    if let Some(rebuild) = rebuild {
+        identity.inherit(folder, rebuild.first_secret()?)?;
+    }
+    Ok((disk, identity))
+}
+
 /// Opens the port that is asked for; if none is, the one by which the other members know this node.
 /// If that is taken, perhaps by a copy of this node, whose two votes would count, nothing is opened.
 fn bind(
@@ -358,10 +374,14 @@ fn site(
     node: &ClusterNode,
     pool: Handle,
 ) -> Site {
-    let (key, judge) = (identity.keypair.clone(), node.clone());
+    let (key, judge, owner) = (identity.keypair.clone(), node.clone(), node.clone());
     Site {
         store: AnyStore::new(node.store()),
         guarded_store: crate::protected::guard(node.store()),
+        freeze_rows: Arc::new(move || {
+            let owner = owner.clone();
+            Box::pin(async move { owner.freeze_rows().await })
+        }),
         blobs: Blobs::through(mesh, mesh.node_id()),
         blob_key: settings
             .encrypts_blobs
@@ -452,27 +472,20 @@ struct NodeDisk {
     disk: FsDisk,
     /// Whether a node has run with it.
     has_run: bool,
-    backup: Option<Arc<dyn DiskFile>>,
+    backup: Option<BackupRows>,
 }
 
 /// Makes a node the first member of its cluster.
-async fn form(node: &ClusterNode, identity: &Identity, folder: &Path) -> Result<(), RunError> {
+async fn form(node: &ClusterNode, site: &Site, rebuild: Option<&Rebuild>) -> Result<(), RunError> {
     if !node.is_initialized() {
-        ensure_no_backup(identity)?;
         node.init().await.map_err(RunError::Init)?;
     }
-    if identity.is_restoring {
-        forget_names(&node.store()).await.map_err(RunError::Service)?;
-        forget_secrets(&node.store()).await.map_err(RunError::Service)?;
+    if let Some(rebuild) = rebuild {
+        restore::adopt_rows(site, rebuild).await?;
     }
     // Before the first request, so that each backup has the key of the root token.
     node.record_token_keys().await.map_err(RunError::Service)?;
-    Ok(Identity::formed(folder)?)
-}
-
-/// Refuses to begin an empty cluster where one from a backup was to be.
-fn ensure_no_backup(identity: &Identity) -> Result<(), IdentityError> {
-    if identity.is_restoring { Err(IdentityError::Unrestored) } else { Ok(()) }
+    Ok(Identity::formed(&site.folder)?)
 }
 
 async fn start_node(
@@ -511,12 +524,6 @@ async fn start_node(
     let node = identity.member_id;
     let started = ClusterNode::start(config, transport).await;
     started.map_err(|source| RunError::Start { node, source })
-}
-
-/// Opens the file of a backup and reads it once, so that a damaged one leaves no trace.
-fn backup(path: &Path, top: Level) -> Result<Arc<dyn DiskFile>, RunError> {
-    let file = FsDisk::file_to_read(path).and_then(|file| check_backup(&file, top).map(|()| file));
-    file.map_err(|source| RunError::Backup { path: path.display().to_string(), source })
 }
 
 /// Tells the mesh where the peers are that the settings name.

@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 15] = [
+const PROTECTED: [(&str, &str); 17] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "repo"),
     ("_system:s3:key:", "s3 key"),
@@ -25,6 +25,9 @@ const PROTECTED: [(&str, &str); 15] = [
     // The audit, and the marks that make members hand their data over.
     ("_sys:member-change/", "cluster"),
     ("_sys:leaving/", "cluster remove"),
+    // Where all data is sent, and whether a restored cluster works.
+    ("_sys:backup/", "backup schedule"),
+    ("_sys:era/", "cluster release"),
     // A forged reply would tell a client that its change has happened.
     ("_sys:reply/", "help"),
     // These start commands on workers.

@@ -10,6 +10,7 @@ use aspen_api::cluster::{GetHealth, HealthCheck};
 use aspen_client::{Client, ClientOptions, read_ticket_file};
 use aspen_cluster::disk::{FolderLock, FsDisk};
 use aspen_cluster::{ClusterConfig, ClusterNode, recover};
+use aspen_part::Site;
 use clap::Args;
 use net_host::Host;
 use net_node::PeerAddr;
@@ -96,20 +97,24 @@ fn is_confirmed() -> bool {
 }
 
 /// Has the logs continue with this node's copies, at its first start after a recovery.
-pub(crate) async fn finish(folder: &Path, node: &ClusterNode, host: &Host) -> Result<(), RunError> {
-    let mark = folder.join(MARK);
+pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Result<(), RunError> {
+    let (folder, mark) = (&site.folder, site.folder.join(MARK));
     if !mark.exists() {
         return Ok(());
     }
     // With other members, the recovery of the store has failed after the mark was written.
     if node.cluster_state().nodes.len() == 1 {
+        // The node is about to elect itself.
+        while let Err(error) = site.begin_era(None).await {
+            tracing::debug!(%error, "cannot note the recovery yet");
+            tokio::time::sleep(PATIENCE / 20).await;
+        }
         let logs = host.logs().continue_alone().await;
         for (log, error) in logs.iter().filter_map(|(log, done)| Some((log, done.as_ref().err()?)))
         {
             tracing::warn!(log, %error, "a log does not continue");
         }
         let what = format!("recover the cluster and {} logs from this node alone", logs.len());
-        // The node is about to elect itself.
         let note = async {
             while members::record(node, String::new(), what.clone()).await.is_err() {
                 tokio::time::sleep(PATIENCE / 20).await;

@@ -32,7 +32,7 @@ pub(crate) enum RunError {
     Locked { path: String, source: LockError },
     /// It has logs that this version cannot read.
     #[error(
-        "data folder {path}: an older version wrote it, and this version reads neither it nor its backups. Keep the \
+        "data folder {path}: an older version wrote it, and this version cannot read it. Keep the \
          folder: it has all keys and secrets, and the older program still runs on it. Start this version with a new \
          --data-dir, and copy the data with `aspen-cli`"
     )]
@@ -53,8 +53,8 @@ pub(crate) enum RunError {
     #[error("{source}")]
     Start { node: MemberId, source: StartError },
     /// The backup to restore cannot be read.
-    #[error("--restore {path}: {source}")]
-    Backup { path: String, source: io::Error },
+    #[error("cannot restore: {}", .0.to_string().replace("`net-mesh ", "`aspen-cli "))]
+    Backup(#[from] net_backup::BackupError),
     /// The settings cannot be used.
     #[error(transparent)]
     Settings(#[from] SettingsError),
@@ -148,7 +148,7 @@ impl RunError {
             | Self::RootToken(_) => self.reason().map_or("", about_a_folder),
             // These name what is wrong with something other than a file.
             Self::KnownPort(_)
-            | Self::Backup { .. }
+            | Self::Backup(_)
             | Self::Settings(_)
             | Self::Door(_)
             | Self::Serve(_)

@@ -27,6 +27,7 @@ use thiserror::Error;
 use crate::arguments::Arguments;
 use crate::auth::TokenSettings;
 use crate::http::{HTTP_PORT, HttpSettings};
+use crate::restore::RestoreSettings;
 use crate::systems::SystemSettings;
 use crate::{machine, settings_file};
 
@@ -123,9 +124,8 @@ pub(crate) struct NodeArguments {
     /// you add it. (The variable ASPEN_TICKET is only for aspen-cli.)
     #[arg(long, env = "ASPEN_JOIN_TICKET", hide_env_values = true)]
     ticket: Option<String>,
-    /// Start a new cluster from this backup. The data folder must be new.
-    #[arg(long, env = "ASPEN_RESTORE", value_name = "FILE", conflicts_with_all = ["ticket", "peers"])]
-    restore: Option<PathBuf>,
+    #[command(flatten)]
+    restore: RestoreSettings,
     /// Known nodes, `ID@HOST:PORT`, separated by commas. The node waits until you add it.
     #[arg(long, env = "ASPEN_PEERS", value_name = "PEER", value_delimiter = ',')]
     peers: Option<Vec<String>>,
@@ -221,7 +221,7 @@ pub(crate) struct Settings {
     pub(crate) http: HttpSettings,
     pub(crate) systems: SystemSettings,
     pub(crate) ticket: Option<ClusterTicket>,
-    pub(crate) restore: Option<PathBuf>,
+    pub(crate) restore: RestoreSettings,
     /// Identities and places, the latter as `host:port`.
     pub(crate) peers: Vec<(EntityId, String)>,
     pub(crate) timing: Timing,

@@ -42,6 +42,7 @@ systems! {
     aspen_etcd::part,
     aspen_vault::part,
     aspen_dns_server::part,
+    aspen_backup::part,
     #[cfg(test)]
     visits::part,
 }

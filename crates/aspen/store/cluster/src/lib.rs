@@ -34,12 +34,13 @@ pub use net::{
 pub use net_disk as disk;
 pub use net_log as log;
 pub use node::{
-    AuthContext, Authorizer, CheckTokens, CheckpointPolicy, ClusterConfig, ClusterNode, Forwarding,
-    MachineNames, MembersWatch, NodeStore, Permit, Recovered, StartError, Timing, TrustMesh,
-    check_backup, recover,
+    AuthContext, Authorizer, BackupRows, CheckTokens, CheckpointPolicy, ClusterConfig, ClusterNode,
+    Forwarding, MachineNames, MembersWatch, NodeStore, Permit, Recovered, StartError, Timing,
+    TrustMesh, recover,
 };
 pub use rows::TABLES;
 pub use runtime::{Blocking, seed_this_thread};
 pub use server::{ClusterServices, RequestServer};
 pub use services::{MemberGuard, MembersService, NodeService, Proposal, core_services};
+pub use snapshot::ROWS_VERSION;
 pub use state::{Rows, Slice, StoreError, StoreTables, StoreView};

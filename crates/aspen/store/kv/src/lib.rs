@@ -13,6 +13,7 @@ mod compare;
 pub mod conformance;
 mod dedup;
 mod error;
+pub mod export;
 mod follow;
 mod intercepted;
 mod invariants;

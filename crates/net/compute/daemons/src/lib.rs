@@ -15,6 +15,7 @@
 
 mod access;
 mod backoff;
+pub mod backup;
 mod chain;
 mod client;
 mod controller;

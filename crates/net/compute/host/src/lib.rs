@@ -80,6 +80,8 @@ pub struct Host {
     /// What operators command, until the node stops.
     operators: Mutex<Option<Operators>>,
     running: Option<Arc<DaemonHost>>,
+    /// See [`HostOptions::remains`], until the daemons run.
+    remains: Option<RemainingWork>,
     /// The same, or what [`Host::run_daemons`] gave to somebody else.
     supervisor: Arc<Mutex<Weak<DaemonHost>>>,
     questions: Option<ServeHandle>,
@@ -96,7 +98,7 @@ impl Host {
         folder: &Path,
         options: HostOptions,
     ) -> Result<Self, HostError> {
-        let HostOptions { logs, blobs, daemons, secret, .. } = options;
+        let HostOptions { logs, blobs, daemons, secret, remains } = options;
         let claimed = secret.as_deref().map(claim_new_mesh).transpose().map_err(HostError::Mark)?;
         let new_secret = secret.filter(|_| claimed == Some(true));
         let is_first = logs.is_first || new_secret.is_some();
@@ -142,6 +144,7 @@ impl Host {
             reconciler,
             operators: Mutex::new(Some(operators)),
             running: None,
+            remains,
             supervisor: Arc::default(),
             questions: None,
             shown: None,
@@ -156,15 +159,19 @@ impl Host {
         folder: &Path,
         options: HostOptions,
     ) -> Result<Self, HostError> {
-        let others = options.remains.clone();
         let mut host = Self::open(mesh, folder, options).await?;
-        let daemons = host.run_daemons(mesh, BTreeMap::new())?;
-        if let Some(operators) = &mut *lock(&host.operators) {
-            let monitor = (mesh.node_id(), host.monitor.clone());
-            operators.report(remains::of(&host.logs, &daemons, others, monitor));
+        host.run(mesh).map(|()| host)
+    }
+
+    /// Runs the daemons of a host that was only opened.
+    pub fn run(&mut self, mesh: &MeshNode) -> Result<(), HostError> {
+        let daemons = self.run_daemons(mesh, BTreeMap::new())?;
+        if let Some(operators) = &mut *lock(&self.operators) {
+            let monitor = (mesh.node_id(), self.monitor.clone());
+            operators.report(remains::of(&self.logs, &daemons, self.remains.take(), monitor));
         }
-        host.running = Some(daemons);
-        Ok(host)
+        self.running = Some(daemons);
+        Ok(())
     }
 
     /// Answers [`questions`] about the mesh, of nodes that `may_ask`.

@@ -168,6 +168,11 @@ Examples:
         #[command(subcommand)]
         command: TransferCommand,
     },
+    /// Back up logs, files and daemons, and bring them back
+    Backup {
+        #[command(subcommand)]
+        command: crate::backup::BackupCommand,
+    },
     /// Run programs that live on the mesh, and move between its nodes
     Daemon {
         #[command(subcommand)]
@@ -445,6 +450,8 @@ pub(crate) struct Start {
     /// the data folder, and keep a copy. The node then needs it at each start
     #[arg(long, value_name = "FILE")]
     pub(crate) blob_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) restore: crate::backup::RestoreOptions,
     /// Do not relay packets between other nodes
     #[arg(long)]
     pub(crate) no_relay: bool,

@@ -7,6 +7,7 @@ mod aggregator;
 mod approvals;
 mod args;
 mod attach;
+mod backup;
 mod blobs;
 mod caps;
 mod chain;
@@ -43,6 +44,7 @@ use crate::args::{
     CapCommand, ChannelCommand, Cli, Command, NodeCommand, PeerCommand, RouteCommand,
 };
 use crate::attach::Attached;
+use crate::backup::BackupCommand;
 use crate::failure::Failure;
 use crate::paths::Paths;
 use crate::print::Printer;
@@ -90,6 +92,9 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
             Failure::usage(format!("cannot write man pages to {}: {error}", folder.display()))
         });
     }
+    if let Command::Backup { command: BackupCommand::Archive(command) } = &cli.command {
+        return net_commands::backup::run(backup::PROGRAM, command, printer).await;
+    }
     let mut paths = Paths::find(cli)?;
     let subject = match &cli.command {
         Command::Admin { .. } => paths.take_subject(cli)?,
@@ -120,6 +125,7 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
                     | Command::Chain { .. }
                     | Command::Blob { .. }
                     | Command::Transfer { .. }
+                    | Command::Backup { .. }
                     | Command::Daemon { .. }
                     | Command::Admin { .. }
                     | Command::Ice { .. }
@@ -217,6 +223,7 @@ async fn ask(
             audit::run(mesh, options, async || Ok(Vec::new()), printer).await
         }
         Command::Transfer { command } => transfer(mesh, command, printer).await,
+        Command::Backup { command } => backup::run(mesh, command, printer).await,
         Command::Db { command } => db::run(mesh, command, printer).await,
         Command::Log { command } => logs::run(mesh, command, printer).await,
         Command::Pub(options) => publish::publish(mesh, options, printer).await,

@@ -18,6 +18,7 @@ use net_portmap::PortMap;
 use serde_json::json;
 
 use crate::args::Start;
+use crate::backup;
 use crate::failure::{Exit, Failure};
 use crate::inspect::{Links, Subject};
 use crate::machine::Machine;
@@ -41,14 +42,22 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     // Before anybody can know that the node runs.
     let mut signals = stop_signals()?;
     let (_identity, mut run_file) = paths.claim_node()?;
+    let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
+    let rebuild = backup::prepare(paths, &folder, &options.restore).await?;
     let node = bind(paths, options)?;
     let location = LocationNames { zone: options.zone.clone(), machine: options.machine.clone() };
     let machine = Machine::new(paths, &options.withhold).locate(&node, location)?;
     let maps_port = options.map_port || paths.maps_port;
     let ports = maps_port.then(|| PortMap::keep(&node, paths.port_file()));
-    let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
     let key = options.blob_key_file.as_deref().map(|file| blob_key(file, &folder)).transpose()?;
-    let mut host = Host::start(&node, &folder, stored(paths, options, key)).await?;
+    let mut host = Host::open(&node, &folder, stored(paths, options, key)).await?;
+    if let Some(rebuild) = rebuild {
+        tokio::select! {
+            filled = backup::fill(rebuild, &host, printer) => filled?,
+            () = signals.recv() => return Err(Failure::other("interrupted; run the command again to continue")),
+        }
+    }
+    host.run(&node)?;
     let links = Links { node: node.clone(), joins: options.join.clone() };
     let asked = links.clone();
     let faults: Faults = Arc::new(move || asked.faults());

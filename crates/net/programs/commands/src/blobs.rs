@@ -30,8 +30,13 @@ const COLUMNS: &[Column] = &[
     ("STORED ON", "nodes"),
 ];
 /// Columns that appear if some blob has a value for them.
-const RARE_COLUMNS: &[Column] =
-    &[("ERASURE", "erasure"), ("DAMAGED ON", "damaged_on"), ("TEAM", "team"), ("FAULT", "fault")];
+const RARE_COLUMNS: &[Column] = &[
+    ("ERASURE", "erasure"),
+    ("COLD", "cold"),
+    ("DAMAGED ON", "damaged_on"),
+    ("TEAM", "team"),
+    ("FAULT", "fault"),
+];
 const COLLECTED_COLUMNS: &[Column] =
     &[("NODE", "node"), ("PIECES", "pieces"), ("BYTES", "bytes"), ("FAULT", "fault")];
 const USAGE_COLUMNS: &[Column] = &[
@@ -219,6 +224,9 @@ fn row(blob: &BlobInfo) -> Value {
         let numbered =
             blob.shards.iter().map(|(node, it)| format!("{}:{}", it.index, NodeId(*node)));
         row["shards"] = json!(numbered.collect::<BTreeSet<_>>());
+    }
+    if let Some(location) = &blob.cold {
+        row["cold"] = json!(location);
     }
     if !blob.is_readable() {
         row["fault"] = json!("the nodes that answer have too little of it");

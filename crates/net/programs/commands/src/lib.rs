@@ -1,4 +1,4 @@
-//! The commands that both command-line programs have: `log`, `daemon`, `deck`, `rpc`, `blob` and `transfer`,
+//! The commands that both command-line programs have: `log`, `daemon`, `deck`, `rpc`, `blob`, `transfer` and `backup`,
 //! and those of operators: `operator`, `admin`, `ice` and `audit`. Also how results and errors are printed.
 //!
 //! A program connects to the mesh in its own way and hands over a [`Mesh`]. Help texts and errors say
@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod audit;
+pub mod backup;
 pub mod blobs;
 pub mod daemons;
 pub mod deck;

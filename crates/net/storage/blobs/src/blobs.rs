@@ -24,8 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::limits::{MAX_ASKED_PIECES, MAX_BLOB_NAME_BYTES, MAX_PIECE_BYTES};
 use crate::protocol::{
-    BLOBS, BlobResult, Collect, Get, HOLD, Keep, Listed, NodeResults, Put, Release, STORAGE,
-    SetPolicy, Step,
+    BLOBS, BlobResult, Collect, Get, HOLD, Keep, NodeResults, Release, STORAGE, SetPolicy, Step,
 };
 use crate::store::unix_ms;
 use crate::tree::{Builder, Node, Part};
@@ -76,7 +75,7 @@ pub struct Blobs {
     patience: Duration,
     progress: Arc<Progress>,
     is_for_system: bool,
-    team: Option<String>,
+    pub(crate) team: Option<String>,
 }
 
 /// Cuts what is read into pieces.
@@ -204,9 +203,8 @@ impl Blobs {
 
     /// Stores a piece, unless the node has it.
     async fn store(&self, child: Part, bytes: Bytes) -> BlobResult<()> {
-        if self.ask::<_, Vec<bool>>("have", &vec![child.hash]).await? != [true] {
-            let put = Put { is_node: child.is_node, bytes, team: self.team.clone() };
-            self.ask::<_, BlobHash>("put", &put).await?;
+        if !self.has_piece(child.hash).await? {
+            self.put_piece(bytes, child.is_node).await?;
         }
         if !child.is_node {
             self.progress.done.fetch_add(child.bytes, Ordering::Relaxed);
@@ -303,8 +301,18 @@ impl Blobs {
         blob: BlobHash,
         options: &KeepOptions,
     ) -> Result<Vec<NodeId>, BlobError> {
+        self.keep_as(blob, options, false).await
+    }
+
+    pub(crate) async fn keep_as(
+        &self,
+        blob: BlobHash,
+        options: &KeepOptions,
+        is_eventual: bool,
+    ) -> BlobResult<Vec<NodeId>> {
         check(&options.name)?;
         let keep = Keep {
+            is_eventual,
             blob,
             name: options.name.clone(),
             replicas: options.replicas,
@@ -375,7 +383,7 @@ impl Blobs {
     pub async fn list(&self) -> Result<(Vec<BlobInfo>, Vec<NodeId>), BlobError> {
         let (mut blobs, mut silent, mut after) = (Vec::new(), Vec::new(), None);
         loop {
-            let part: Listed = self.ask("list", &after).await?;
+            let part = self.list_page(after).await?;
             blobs.extend(part.blobs);
             silent.extend(part.silent.into_iter().map(NodeId));
             after = part.next;
@@ -438,7 +446,7 @@ impl Blobs {
         prefix: &str,
         policy: Option<Policy>,
     ) -> Result<Vec<NodeId>, BlobError> {
-        let request = SetPolicy { prefix: prefix.to_owned(), policy };
+        let request = SetPolicy { prefix: prefix.to_owned(), policy, is_eventual: false };
         let silent: Vec<u64> = self.ask("set-policy", &request).await?;
         Ok(silent.into_iter().map(NodeId).collect())
     }
@@ -457,8 +465,8 @@ impl Blobs {
             .collect())
     }
 
-    /// A piece of a blob, whose hash is right.
-    pub(crate) async fn piece(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<(Bytes, bool)> {
+    /// A piece of a blob, whose hash is right, and whether it is a node of the tree.
+    pub async fn piece(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<(Bytes, bool)> {
         let get = Get { blob, piece, is_routed: true, shard: None };
         let bytes: Option<Bytes> = self.ask("get", &get).await?;
         let bytes = bytes.ok_or(BlobError::NotFound(blob))?;

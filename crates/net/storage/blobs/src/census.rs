@@ -55,6 +55,10 @@ impl Census {
             record.merge(theirs);
         }
         record.forget_released(0);
+        // A new holder must not get an upload that is known to be lost.
+        let first_sound = live().find(|(_, record)| !record.is_damaged);
+        record.cold =
+            first_sound.and_then(|(_, it)| it.cold.clone()).filter(|_| record.shard.is_none());
         let holder =
             |(node, record): &(NodeId, Record)| Holder { node: *node, shard: record.shard };
         let all: Vec<Holder> = live().map(holder).collect();
@@ -244,8 +248,9 @@ impl Step<'_> {
     /// Has a node get all pieces of a copy or a shard.
     async fn copy(&mut self, node: NodeId, shard: Option<Shard>, need: Need) -> BlobResult<()> {
         let whole = self.placed.sources().into_iter().filter(|holder| holder.shard.is_none());
+        let cold = self.record.cold.clone().filter(|_| shard.is_none());
         let hold = StoreCopy {
-            record: Record { shard, is_damaged: false, ..self.record.clone() },
+            record: Record { shard, is_damaged: false, cold, ..self.record.clone() },
             from: whole.map(|holder| holder.node.0).collect(),
             is_urgent: need == Need::Urgent,
             optional_bytes: (need == Need::Optional).then(|| self.placed.bytes_of(shard)),

@@ -71,7 +71,9 @@ impl Store {
     fn sweep(&self, marked: &HashSet<BlobHash>, collect: Collect) -> BlobResult<Collected> {
         let limit = self.uploads.collectable_until(Duration::from_millis(collect.age_ms));
         let is_kept = |hash: &BlobHash| -> io::Result<bool> {
-            let is_whole = |record: Record| record.wanted() > 0 && record.shard.is_none();
+            let is_whole = |record: Record| {
+                record.wanted() > 0 && record.shard.is_none() && record.cold.is_none()
+            };
             Ok(marked.contains(hash) || self.load(hash)?.is_some_and(is_whole))
         };
         let mut collected = Collected::default();

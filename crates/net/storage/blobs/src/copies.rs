@@ -126,8 +126,15 @@ impl Peers {
 
     /// Does what another node asked for with [`Peers::hold_at`].
     pub(crate) async fn hold(&self, hold: StoreCopy, copied: &AtomicU64) -> BlobResult<Vec<u64>> {
-        let StoreCopy { record, from, is_urgent, is_move, optional_bytes } = hold;
+        let StoreCopy { mut record, from, is_urgent, is_move, optional_bytes } = hold;
         record.check()?;
+        if record.cold.is_some() {
+            // The caller will rely on this node's own copy, so that copy is checked.
+            let own = self.store.run(move |store| store.record(&record.hash)).await?;
+            if let Some(own) = own.filter(|own| own.is_copy() && own.shard.is_none()) {
+                record.cold = own.cold;
+            }
+        }
         let from = from.into_iter().map(NodeId).filter(|node| *node != self.own());
         self.note_holders(record.hash, from.map(|node| Holder { node, shard: None }).collect());
         if !is_urgent && self.store.run(|store| store.pressure()).await? == Pressure::Full {

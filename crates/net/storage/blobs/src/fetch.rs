@@ -193,13 +193,17 @@ impl Peers {
         (at.elapsed() < KNOWN_TIME && !sources.is_empty()).then_some(sources)
     }
 
-    /// Gets a piece of a blob from other nodes. With `shard`, the result may be that shard of the piece.
+    /// Gets a piece of a blob from the cold tier or from other nodes. With `shard`, the result may be that shard of the piece.
     pub(crate) async fn fetch(
         &self,
         blob: BlobHash,
         piece: BlobHash,
         shard: Option<Shard>,
     ) -> BlobResult<Bytes> {
+        let failed = match self.cold_piece(blob, piece).await {
+            Ok(Some(bytes)) => return Ok(bytes),
+            other => other.err(),
+        };
         let mut error = BlobError::NotFound(blob);
         // The second round is for nodes that were slow, came back, or got the blob meanwhile.
         for is_last in [false, true] {
@@ -226,7 +230,7 @@ impl Peers {
                 break;
             }
         }
-        Err(error)
+        Err(failed.unwrap_or(error))
     }
 
     /// A piece of a blob: from this node, and if the question is routed from the cache or from other nodes.
@@ -236,8 +240,11 @@ impl Peers {
             Ok(store.read(get)?.or_else(|| is_routed.then(|| store.cache.get(blob, piece))?))
         });
         let near = near.await?;
-        if near.is_some() || !is_routed {
+        if near.is_some() {
             return Ok(near);
+        }
+        if !is_routed {
+            return self.cold_piece(blob, piece).await;
         }
         let bytes = match self.fetch(blob, piece, None).await {
             // Only this node has the blob, and its copy is damaged.

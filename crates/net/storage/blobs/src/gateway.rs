@@ -18,7 +18,7 @@ use crate::roster::absence;
 use crate::shares::Charge;
 use crate::store::unix_ms;
 use crate::tree::{Node, NodeKind};
-use crate::{Access, BlobError, BlobHash, BlobInfo, Catalog, Policy, Shard, Usage};
+use crate::{Access, BlobError, BlobHash, BlobInfo, Catalog, Policy, Shard, Tier, Usage};
 
 /// Replicas of a blob whose owner does not say.
 pub(crate) const USUAL_REPLICAS: usize = 3;
@@ -67,7 +67,7 @@ async fn keep_once(
     may_lower: bool,
     copied: &AtomicU64,
 ) -> BlobResult<Vec<u64>> {
-    let Keep { blob, name, replicas, is_for_system, team } = request;
+    let Keep { blob, name, replicas, is_for_system, is_eventual, team } = request;
     if replicas > MAX_BLOB_REPLICAS {
         return Err(BlobError::Invalid(format!("a blob has 1 to {MAX_BLOB_REPLICAS} replicas")));
     }
@@ -96,6 +96,7 @@ async fn keep_once(
     let state = Name { replicas: wanted.max(least), changed_ms };
     let names = BTreeMap::from([(name.clone(), state)]);
     let record = Record { is_folder, team, ..Record::new(blob, bytes, names) };
+    let replicas = if is_eventual { 0 } else { replicas };
     let spread = async {
         peers.settle().await;
         peers.find_nodes(replicas).await;
@@ -206,16 +207,23 @@ pub(crate) async fn usage(peers: &Peers) -> NodeResults<Usage> {
 pub(crate) async fn policies(peers: &Peers) -> BTreeMap<String, Policy> {
     peers.settle().await;
     peers.survey().await;
-    peers.store.policies().live().map(|(prefix, policy)| (prefix.to_owned(), policy)).collect()
+    peers
+        .store
+        .policies()
+        .live()
+        .map(|(prefix, policy)| (prefix.to_owned(), policy.clone()))
+        .collect()
 }
 
 /// Changes a policy on all nodes. Returns those that do not answer.
 pub(crate) async fn set_policy(peers: &Peers, request: SetPolicy) -> BlobResult<Vec<u64>> {
-    let SetPolicy { prefix, policy } = request;
+    let SetPolicy { prefix, mut policy, is_eventual } = request;
     policies(peers).await;
-    if let Some(Policy { erasure, .. }) = policy {
-        erasure.check()?;
-        check_fit(erasure, &peers.topology())?;
+    policy.as_ref().map_or(Ok(()), Policy::check)?;
+    match policy.as_mut().map(|policy| &mut policy.tier) {
+        Some(Tier::Shards(code)) if !is_eventual => check_fit(*code, &peers.topology())?,
+        Some(Tier::Cold(place)) => *place = peers.open_place(place.clone()).await?,
+        Some(Tier::Shards(_)) | None => {}
     }
     let set = move |all: &mut crate::policy::Policies| all.set(&prefix, policy, unix_ms());
     let all = peers.store.run(move |store| store.change_policies(set)).await?;
@@ -301,6 +309,7 @@ pub(crate) fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<Bl
             found.entry(record.hash).or_insert_with(|| (record.clone(), Vec::new()));
         known.merge(&record);
         if record.wanted() > 0 {
+            known.cold = record.cold.or(known.cold.take().filter(|_| !nodes.is_empty()));
             if nodes.is_empty() {
                 known.team = record.team;
             }
@@ -323,8 +332,9 @@ pub(crate) fn merged(records: impl IntoIterator<Item = (u64, Record)>) -> Vec<Bl
         let (names, named_ms) = names
             .map(|(name, state)| ((name.clone(), state.replicas), (name, state.changed_ms)))
             .unzip();
-        let Record { hash, bytes, is_folder, team, .. } = record;
-        BlobInfo { hash, bytes, is_folder, names, nodes, shards, damaged, named_ms, team }
+        let Record { hash, bytes, is_folder, team, cold, .. } = record;
+        let cold = cold.map(|cold| cold.place.location);
+        BlobInfo { hash, bytes, is_folder, names, nodes, shards, damaged, named_ms, team, cold }
     };
     kept.map(info).collect()
 }

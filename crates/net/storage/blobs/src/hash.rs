@@ -27,7 +27,7 @@ const GROUP_SHIFT: u32 = 16 - crate::limits::PLACEMENT_GROUPS.ilog2();
 
 impl BlobHash {
     /// The name of a piece.
-    pub(crate) fn of(bytes: &[u8], is_node: bool) -> Self {
+    pub fn of(bytes: &[u8], is_node: bool) -> Self {
         match is_node {
             true => Self(blake3::derive_key(NODE_CONTEXT, bytes)),
             false => Self(*blake3::hash(bytes).as_bytes()),

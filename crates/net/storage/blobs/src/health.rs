@@ -24,7 +24,13 @@ impl BlobStorage {
     /// A function that tells the faults of the node's blobs, each with what to do. It outlives the storage.
     pub fn health(&self) -> impl Fn() -> Vec<String> + Send + Sync + use<> {
         let store = self.store.clone();
-        move || store.upgrade().map(|store| store.faults()).unwrap_or_default()
+        move || {
+            let Some(store) = store.upgrade() else { return Vec::new() };
+            let cold = lock(&store.cold_fault)
+                .as_ref()
+                .map(|why| format!("it cannot use the cold tier: {why}"));
+            store.faults().into_iter().chain(cold).collect()
+        }
     }
 }
 

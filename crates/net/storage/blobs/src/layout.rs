@@ -12,7 +12,7 @@ use net_node::{NodeId, sort_by_rank};
 use net_placement::{Move, Standing, Topology};
 use serde::{Deserialize, Serialize};
 
-use crate::policy::Policies;
+use crate::policy::{Policies, Tier};
 use crate::record::Record;
 use crate::{BlobError, BlobHash, Erasure, Shard};
 
@@ -70,7 +70,7 @@ impl Layout {
         now_ms: u64,
     ) -> (Self, Option<u64>) {
         let copies = Self::Copies(wanted);
-        let Some((code, due_ms)) = policies.of(record) else { return (copies, None) };
+        let Some((Tier::Shards(code), due_ms)) = policies.of(record) else { return (copies, None) };
         let codes: BTreeSet<Erasure> =
             holders.iter().filter_map(|it| Some(it.shard?.code)).collect();
         let all: Vec<NodeId> = topology.nodes.keys().copied().collect();

@@ -57,6 +57,8 @@ pub(crate) struct Peers {
     admission: Admission,
     pub(crate) is_reserved: Reserved,
     pub(crate) catalog: Option<Arc<dyn crate::Catalog>>,
+    pub(crate) credentials: Option<crate::Credentials>,
+    pub(crate) servers: Mutex<crate::cold::Servers>,
     teams: Option<Teams>,
     members: Option<Members>,
     /// Tells which nodes get no new copies, and begins what this node does by itself.
@@ -85,14 +87,24 @@ impl Peers {
         roster: Roster,
         options: StorageOptions,
     ) -> Self {
-        let StorageOptions { admission, is_reserved, catalog, teams, members, reconciler, .. } =
-            options;
+        let StorageOptions {
+            admission,
+            is_reserved,
+            catalog,
+            credentials,
+            teams,
+            members,
+            reconciler,
+            ..
+        } = options;
         Self {
             node: node.clone(),
             store: Arc::new(store),
             admission,
             is_reserved,
             catalog,
+            credentials,
+            servers: Mutex::default(),
             teams,
             members,
             reconciler,

@@ -1,31 +1,62 @@
-//! Which blobs are stored as shards. Each node has all policies, and nodes exchange them.
+//! Which blobs are stored as shards, or in the cold tier. Each node has all policies, and nodes exchange them.
 //!
 //! Invariant: of each prefix the newest change counts, in whatever order nodes merge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::gateway::USUAL_REPLICAS;
 use crate::limits::{LEAST_ERASURE_BYTES, MAX_BLOB_NAME_BYTES, MAX_BLOB_POLICIES};
 use crate::record::Record;
-use crate::{BlobError, Erasure};
+use crate::{BlobError, ColdPlace, Erasure};
 
 /// How the blobs are stored whose names begin with some prefix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Policy {
-    /// The code of their shards.
-    pub erasure: Erasure,
-    /// Milliseconds after a blob has got its last name, until shards replace its copies.
+    /// What replaces their copies.
+    #[serde(flatten)]
+    pub tier: Tier,
+    /// Milliseconds after a blob has got its last name, until that happens.
     pub after_ms: u64,
 }
 
+/// A cheaper way to store a blob than whole copies.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Tier {
+    /// Shards of a code, one on each machine.
+    #[serde(rename = "erasure")]
+    Shards(Erasure),
+    /// One encrypted copy on an outside S3 server.
+    #[serde(rename = "cold")]
+    Cold(ColdPlace),
+}
+
+impl Policy {
+    pub(crate) fn check(&self) -> Result<(), BlobError> {
+        match &self.tier {
+            Tier::Shards(code) => code.check(),
+            Tier::Cold(place) => place.validate(),
+        }
+    }
+
+    fn cold_place(&self) -> Option<&ColdPlace> {
+        match &self.tier {
+            Tier::Cold(place) => Some(place),
+            Tier::Shards(_) => None,
+        }
+    }
+}
+
 /// The last change of a prefix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Version {
     changed_ms: u64,
     /// `None` once it is removed.
     policy: Option<Policy>,
+    /// The last cold tier of the prefix before this policy. Its blobs are deleted once they have come back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    former: Option<ColdPlace>,
 }
 
 /// The policies by their prefixes.
@@ -33,8 +64,18 @@ struct Version {
 pub(crate) struct Policies(BTreeMap<String, Version>);
 
 impl Policies {
-    pub(crate) fn live(&self) -> impl Iterator<Item = (&str, Policy)> {
-        self.0.iter().filter_map(|(prefix, version)| Some((&prefix[..], version.policy?)))
+    pub(crate) fn live(&self) -> impl Iterator<Item = (&str, &Policy)> {
+        self.0.iter().filter_map(|(prefix, version)| Some((&prefix[..], version.policy.as_ref()?)))
+    }
+
+    pub(crate) fn live_cold_places(&self) -> BTreeSet<&ColdPlace> {
+        self.live().filter_map(|(_, policy)| policy.cold_place()).collect()
+    }
+
+    /// The same, and then the places of earlier policies.
+    pub(crate) fn cold_places(&self) -> impl Iterator<Item = &ColdPlace> {
+        let former: BTreeSet<_> = self.0.values().filter_map(|it| it.former.as_ref()).collect();
+        self.live_cold_places().into_iter().chain(former)
     }
 
     /// A number that differs between different policies; 0 if there have never been any.
@@ -53,7 +94,7 @@ impl Policies {
         now_ms: u64,
     ) -> Result<(), BlobError> {
         let is_new = self.live().all(|(known, _)| known != prefix);
-        let refusal = match policy {
+        let refusal = match &policy {
             None if is_new => format!("no policy has the prefix {prefix:?}; see \"blob policy\""),
             _ if prefix.len() > MAX_BLOB_NAME_BYTES => {
                 format!("a prefix has {MAX_BLOB_NAME_BYTES} bytes at most")
@@ -62,9 +103,20 @@ impl Policies {
                 format!("there are {MAX_BLOB_POLICIES} policies already; remove one first")
             }
             _ => {
-                let last_ms = self.0.get(prefix).map_or(0, |last| last.changed_ms);
+                let last = self.0.get(prefix);
+                let last_ms = last.map_or(0, |last| last.changed_ms);
+                let ended = last.and_then(|last| last.policy.as_ref()?.cold_place());
+                let ended = ended.filter(|it| {
+                    policy
+                        .as_ref()
+                        .and_then(Policy::cold_place)
+                        .is_none_or(|new| new.space != it.space)
+                });
+                let former = ended.or(last.and_then(|last| last.former.as_ref())).cloned();
                 let changed_ms = now_ms.max(last_ms.saturating_add(1));
-                self.merge(&Self([(prefix.to_owned(), Version { changed_ms, policy })].into()));
+                self.merge(&Self(
+                    [(prefix.to_owned(), Version { changed_ms, policy, former })].into(),
+                ));
                 return Ok(());
             }
         };
@@ -75,11 +127,12 @@ impl Policies {
     pub(crate) fn merge(&mut self, other: &Self) {
         let is_valid = |(prefix, version): &(&String, &Version)| {
             prefix.len() <= MAX_BLOB_NAME_BYTES
-                && version.policy.is_none_or(|policy| policy.erasure.check().is_ok())
+                && version.policy.as_ref().is_none_or(|policy| policy.check().is_ok())
+                && version.former.as_ref().is_none_or(|place| place.validate().is_ok())
         };
         for (prefix, theirs) in other.0.iter().filter(is_valid).take(2 * MAX_BLOB_POLICIES) {
-            let ours = self.0.entry(prefix.clone()).or_insert(*theirs);
-            *ours = (*theirs).max(*ours);
+            let ours = self.0.entry(prefix.clone()).or_insert_with(|| theirs.clone());
+            *ours = theirs.max(ours).clone();
         }
         while self.0.len() > 2 * MAX_BLOB_POLICIES {
             let all = self.0.iter();
@@ -89,19 +142,25 @@ impl Policies {
         }
     }
 
-    /// The code of a blob, and the time from which it applies, Unix milliseconds. Each of the blob's names must
-    /// have a policy; the longest prefix counts, and of several names the code with the most parity.
-    pub(crate) fn of(&self, record: &Record) -> Option<(Erasure, u64)> {
-        let (mut code, mut due_ms) = (None::<Erasure>, 0);
+    /// The tier of a blob, and the time from which it applies, Unix milliseconds. Each of the blob's names must
+    /// have a policy; the longest prefix counts. Of several names, shards win over the cold tier, and the code
+    /// with the most parity over other codes.
+    pub(crate) fn of(&self, record: &Record) -> Option<(Tier, u64)> {
+        let (mut tier, mut due_ms) = (None::<&Tier>, 0);
+        let code = |tier: &Tier| match tier {
+            Tier::Shards(code) => Some((code.parity, code.data)),
+            Tier::Cold(_) => None,
+        };
         for (name, state) in record.names.iter().filter(|(_, state)| state.replicas > 0) {
             let (_, policy) = self.live().filter(|(prefix, _)| name.starts_with(prefix)).last()?;
             due_ms = due_ms.max(state.changed_ms.saturating_add(policy.after_ms));
-            code = code.into_iter().chain([policy.erasure]).max_by_key(|it| (it.parity, it.data));
+            tier = tier.into_iter().chain([&policy.tier]).max_by_key(|it| code(it));
         }
         // A blob that was pinned on many nodes is to survive as many losses as before.
-        let is_as_safe =
-            |code: &Erasure| record.wanted() <= USUAL_REPLICAS.max(code.parity as usize + 1);
-        Some((code.filter(is_as_safe).filter(|_| record.bytes >= LEAST_ERASURE_BYTES)?, due_ms))
+        let survives = tier.and_then(code).map_or(0, |(parity, _)| parity as usize);
+        let is_fit = record.wanted() <= USUAL_REPLICAS.max(survives + 1)
+            && record.bytes >= LEAST_ERASURE_BYTES;
+        Some((tier.filter(|_| is_fit)?.clone(), due_ms))
     }
 }
 
@@ -114,7 +173,7 @@ mod tests {
     use crate::record::Name;
 
     fn policy(code: &str, after_ms: u64) -> Option<Policy> {
-        Some(Policy { erasure: code.parse().unwrap(), after_ms })
+        Some(Policy { tier: Tier::Shards(code.parse().unwrap()), after_ms })
     }
 
     #[test]
@@ -127,7 +186,10 @@ mod tests {
                 ((*name).to_owned(), Name { replicas: *replicas, changed_ms: 100 })
             };
             let record = Record::new(BlobHash([0; 32]), bytes, names.iter().map(name).collect());
-            all.of(&record).map(|(code, due_ms)| format!("{code} {due_ms}"))
+            all.of(&record).map(|(tier, due_ms)| match tier {
+                Tier::Shards(code) => format!("{code} {due_ms}"),
+                Tier::Cold(place) => place.location,
+            })
         };
         let large = LEAST_ERASURE_BYTES;
         assert_eq!(of(large, &[("a/x", 3), ("released", 0)]).unwrap(), "4+2 110");

@@ -83,6 +83,9 @@ pub(crate) struct Leave {
 pub(crate) struct SetPolicy {
     pub(crate) prefix: String,
     pub(crate) policy: Option<Policy>,
+    /// Whether the nodes may be too few for it yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_eventual: bool,
 }
 
 /// Keep a blob by a name.
@@ -95,6 +98,9 @@ pub(crate) struct Keep {
     /// Whether the caller stores the blob for a system, and so means a reserved name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_for_system: bool,
+    /// Whether the nodes may be fewer than `replicas` yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_eventual: bool,
     /// The team that copies count for, as in [`Put`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) team: Option<String>,
@@ -242,6 +248,9 @@ pub struct BlobInfo {
     /// The team that has stored it, if a share limits that team.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
+    /// The location of its data, if a holder has it in the cold tier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<String>,
 }
 
 impl BlobInfo {

@@ -10,6 +10,7 @@ use net_wire::schema::Wire;
 use net_wire::{DecodeError, record};
 use serde::{Deserialize, Serialize};
 
+use crate::cold::Cold;
 use crate::limits::{MAX_BLOB_NAME_BYTES, MAX_BLOB_NAMES, MAX_BLOB_REPLICAS, MAX_BLOB_TEAM_BYTES};
 use crate::protocol::is_default;
 use crate::{BlobError, BlobHash, Shard};
@@ -46,6 +47,9 @@ pub(crate) struct Record {
     /// Bytes of its different pieces or shards on this node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) stored_bytes: u64,
+    /// The upload that this node has in place of the pieces of data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cold: Option<Cold>,
 }
 
 record! {
@@ -77,14 +81,16 @@ record! {
         pub shard: Option<Shard>,
         /// Bytes of its pieces on this node.
         pub stored_bytes: u64,
+        /// This node's upload to the cold tier.
+        pub cold: Option<Cold> = None,
     }
 }
 
 impl Record {
     /// The record of a file with these names, before a node has looked at its pieces.
     pub(crate) fn new(hash: BlobHash, bytes: u64, names: BTreeMap<String, Name>) -> Self {
-        let (is_folder, is_data, is_damaged, team, shard, stored_bytes) = Default::default();
-        Self { hash, bytes, is_folder, is_data, names, team, is_damaged, shard, stored_bytes }
+        let (is_folder, is_data, is_damaged, team, shard, stored_bytes, cold) = Default::default();
+        Self { hash, bytes, is_folder, is_data, names, team, is_damaged, shard, stored_bytes, cold }
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -95,8 +101,19 @@ impl Record {
             changed_ms: state.changed_ms,
         };
         let (names, team) = (self.names.iter().map(stored).collect(), self.team.clone());
-        StoredRecord { bytes, is_folder, is_data, is_damaged, names, team, shard, stored_bytes }
-            .to_bytes()
+        let cold = self.cold.clone();
+        StoredRecord {
+            bytes,
+            is_folder,
+            is_data,
+            is_damaged,
+            names,
+            team,
+            shard,
+            stored_bytes,
+            cold,
+        }
+        .to_bytes()
     }
 
     pub(crate) fn decode(hash: BlobHash, value: Bytes) -> Result<Self, DecodeError> {
@@ -109,17 +126,29 @@ impl Record {
             team,
             shard,
             stored_bytes,
+            cold,
         } = Wire::from_bytes(value)?;
         let name = |StoredName { name, replicas, changed_ms }| {
             (name, Name { replicas: replicas as usize, changed_ms })
         };
         let names = names.into_iter().map(name).collect();
-        Ok(Self { hash, bytes, is_folder, is_data, names, team, is_damaged, shard, stored_bytes })
+        Ok(Self {
+            hash,
+            bytes,
+            is_folder,
+            is_data,
+            names,
+            team,
+            is_damaged,
+            shard,
+            stored_bytes,
+            cold,
+        })
     }
 
-    /// A hash of all that holders compare. The team and the bytes on disk may differ between them.
+    /// A hash of all that holders compare. The team, the tier and the bytes on disk may differ between them.
     pub(crate) fn digest(&self) -> u64 {
-        let compared = Self { team: None, stored_bytes: 0, ..self.clone() }.encode();
+        let compared = Self { team: None, stored_bytes: 0, cold: None, ..self.clone() }.encode();
         xxhash_rust::xxh3::xxh3_64(&[&self.hash.0, &compared[..]].concat())
     }
 
@@ -185,6 +214,9 @@ impl Record {
         if self.team.as_ref().is_some_and(|team| team.len() > MAX_BLOB_TEAM_BYTES) {
             let text = format!("the name of a team has {MAX_BLOB_TEAM_BYTES} bytes at most");
             return Err(BlobError::Invalid(text));
+        }
+        if self.cold.as_ref().is_some_and(|cold| cold.check().is_err() || self.shard.is_some()) {
+            return Err(BlobError::Malformed(self.hash));
         }
         self.shard.map_or(Ok(()), Shard::check)
     }

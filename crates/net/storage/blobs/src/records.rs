@@ -8,6 +8,7 @@ use std::io;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
+use crate::cold::Cold;
 use crate::limits::MAX_BLOB_DEPTH;
 use crate::protocol::{BlobResult, PAGE, Release};
 use crate::record::{Name, Record};
@@ -78,7 +79,7 @@ impl Store {
 
     /// Shows `see` the pieces of a blob, nodes before their children, and returns the missing ones: `see` says
     /// so of data. The pieces below a missing node are unknown. If the record has a shard, `see` gets the key
-    /// of that shard in place of each piece of data.
+    /// of that shard in place of each piece of data. A cold record has no such pieces.
     pub(crate) fn walk(
         &self,
         record: &Record,
@@ -91,7 +92,7 @@ impl Store {
             if missing.len() >= MAX_MISSING {
                 break;
             }
-            if may_be_node && !seen.insert(hash) {
+            if if may_be_node { !seen.insert(hash) } else { record.cold.is_some() } {
                 continue;
             }
             let key = record.shard.filter(|_| !may_be_node).map_or(hash, |shard| shard.key(&hash));
@@ -167,7 +168,9 @@ impl Store {
         // Whatever others say of the root. A node with a shard lacks a root that is data.
         let is_data = self
             .get(&record.hash)?
-            .map_or(record.is_data && record.shard.is_some(), |root| !root.is_node);
+            .map_or(record.is_data && (record.shard.is_some() || record.cold.is_some()), |root| {
+                !root.is_node
+            });
         let record = Record { is_data, is_damaged: false, ..record.clone() };
         let stored_bytes = match self.pin(&record)? {
             Ok(bytes) => bytes,
@@ -179,9 +182,12 @@ impl Store {
             if known.wanted() == 0 {
                 (known.team, known.shard) = (record.team.clone(), record.shard);
             }
-            if record.shard.is_none() || record.shard == known.shard {
+            // Only the policies make a sound copy cold.
+            let stays = record.cold.is_some() && was_copy && known.shard.is_none();
+            if !stays && (record.shard.is_none() || record.shard == known.shard) {
                 (known.shard, known.is_damaged, known.stored_bytes) =
                     (record.shard, false, stored_bytes);
+                known.cold.clone_from(&record.cold);
             }
             known.merge(&record);
             Ok(if was_copy { Kept::Before } else { Kept::Now })
@@ -194,7 +200,7 @@ impl Store {
     /// Returns whether it did. The pieces stay until a collection.
     pub(crate) fn depart(&self, old: &Record, into: Option<Shard>) -> BlobResult<bool> {
         let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
-        let mut new = into.map(|shard| Record { shard: Some(shard), ..old.clone() });
+        let mut new = into.map(|shard| Record { shard: Some(shard), cold: None, ..old.clone() });
         if let Some(new) = &mut new {
             new.check()?;
             let Ok(bytes) = self.pin(new)? else { return Ok(false) };
@@ -214,6 +220,20 @@ impl Store {
         self.moves.bytes.fetch_add(old.stored_bytes, Ordering::Relaxed);
         self.moves.has_remnants.store(true, Ordering::Relaxed);
         self.sync().map(|()| true)
+    }
+
+    /// Keeps an upload in place of the data of a copy, unless the record has changed meanwhile.
+    pub(crate) fn set_cold(&self, old: &Record, cold: Cold) -> BlobResult<()> {
+        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let new = Record { cold: Some(cold), ..old.clone() };
+        let Ok(stored_bytes) = self.pin(&new)? else { return Ok(()) };
+        self.update(&old.hash, |known| {
+            if known.as_ref() == Some(old) {
+                *known = Some(Record { stored_bytes, ..new });
+            }
+            Ok(())
+        })?;
+        self.sync()
     }
 
     /// Takes over the names that another node has for a blob that this one keeps as well. One that was released

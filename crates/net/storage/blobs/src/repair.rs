@@ -271,8 +271,8 @@ impl Look<'_> {
 
 /// Copies the pieces of a damaged blob again.
 pub(crate) async fn restore(peers: &Peers, record: Record) -> Finding {
-    // The damaged pieces still count for their team.
-    let record = Record { team: None, ..record };
+    // The damaged pieces still count for their team. Only its data proves that a cold blob is whole.
+    let record = Record { team: None, cold: None, ..record };
     let work = async { peers.complete(&record, &AtomicU64::new(0)).await };
     peers.act(("restore blob", "its copy on this node is damaged"), record.hash, work).await
 }

@@ -85,7 +85,13 @@ impl Pieces {
     /// Reads a blob, and repairs it. `false` if another pass has taken the place of this one.
     async fn check(&self, record: Record, pass: &mut Pass<Position>) -> BlobResult<bool> {
         let (store, blob) = (&self.0.store, record.hash);
+        let is_on_server = match &record.cold {
+            // The node's health reports a server that does not answer.
+            Some(cold) => self.0.is_on_server(&record, cold).await != Ok(false),
+            None => true,
+        };
         let (pieces, mut is_whole) = store.run(move |store| pieces_of(store, &record)).await?;
+        is_whole &= is_on_server;
         let done = pass.state.position.within.filter(|(of, _)| *of == blob).map(|(_, piece)| piece);
         for piece in pieces.into_iter().filter(|piece| Some(*piece) > done) {
             let bytes = store.run(move |store| read_piece(store, &piece)).await?;
@@ -120,7 +126,8 @@ fn read_page(store: &Store, after: Option<BlobHash>) -> BlobResult<Vec<(Record, 
     let read = |record: Record| {
         repair_frame(store, &key(RECORD, &record.hash));
         // The size of a tree is only what its sender has stated.
-        let is_small = record.is_data && record.bytes <= LEAST_SCRUBBED_BYTES;
+        let is_small =
+            record.is_data && record.bytes <= LEAST_SCRUBBED_BYTES && record.cold.is_none();
         if !is_small || record.wanted() == 0 || record.is_damaged {
             return Ok((record, None));
         }

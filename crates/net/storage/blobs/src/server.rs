@@ -63,6 +63,8 @@ pub struct StorageOptions {
     pub is_reserved: Reserved,
     /// Lists the other names. By default only the disks do.
     pub catalog: Option<Arc<dyn crate::Catalog>>,
+    /// Reads the credentials of a cold tier. By default they are only in the environment.
+    pub credentials: Option<crate::Credentials>,
     /// The team of each node that may store. Each team has a share of the room. By default there are no shares.
     pub teams: Option<Teams>,
     /// All members, if they are known. By default the nodes of the mesh that say that they store blobs.
@@ -90,6 +92,7 @@ impl Default for StorageOptions {
             admission,
             is_reserved: Arc::new(|_| false),
             catalog: None,
+            credentials: None,
             teams: None,
             members: None,
             capacity_bytes: None,
@@ -158,6 +161,7 @@ impl BlobStorage {
                 reconciler.run(scrub::task(&peers)),
                 reconciler.run(Survey::new(peers.clone())),
                 reconciler.run(Mover::new(peers.clone())),
+                reconciler.run(crate::cold::Cooler::new(peers.clone())),
                 reconciler.run(HandoverTask::new(peers.clone())),
                 reconciler.run(Repair::new(peers)),
             ]),

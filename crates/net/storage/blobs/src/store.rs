@@ -61,6 +61,8 @@ pub(crate) struct Store {
     pub(crate) missing_copies: Mutex<Option<u64>>,
     /// Blobs that had too few shards then.
     pub(crate) unreadable_blobs: AtomicU64,
+    /// Why the cold tier cannot be used.
+    pub(crate) cold_fault: Mutex<Option<String>>,
     policies: Mutex<Arc<Policies>>,
     changing_policies: Mutex<()>,
     pub(crate) uploads: Uploads,
@@ -114,6 +116,7 @@ impl Store {
             cache: Cache::open(folder.join("cache"), cache_bytes)?,
             missing_copies: Mutex::default(),
             unreadable_blobs: AtomicU64::new(0),
+            cold_fault: Mutex::default(),
             policies: Mutex::default(),
             changing_policies: Mutex::default(),
             uploads: Uploads::default(),

@@ -28,6 +28,7 @@ mod admin;
 mod balance;
 mod batch;
 mod compare;
+mod copy;
 mod dataset;
 mod error;
 mod gate;
@@ -63,6 +64,7 @@ mod wish;
 
 pub use access::{Admission, Intent, Members, Use};
 pub use admin::{ADMIN_LOG, Audit, Authority, EntryCheck, NOTES_LOG, ReadAuthority};
+pub use copy::{Entries, Entry};
 pub use dataset::NO_LEADER;
 pub use error::LogsError;
 pub use gate::Gate;

@@ -64,7 +64,11 @@ impl Logs {
         logs.retain(|log| log.manifest.name != NAMES);
         if is_confirmed || registry.next() > 0 {
             let names = registry.names();
-            logs.iter_mut().for_each(|log| log.is_nameless = !names.has(&log.manifest.id));
+            for log in &mut logs {
+                let listed = names.by_id(&log.manifest.id);
+                log.is_nameless = !names.has(&log.manifest.id);
+                log.set_replicas = listed.and_then(|listed| listed.wish.as_ref()?.replicas);
+            }
         }
         logs.sort_by_key(|log| (log.manifest.name.clone(), log.manifest.created_ms));
         Ok((logs, silent))

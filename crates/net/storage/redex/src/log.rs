@@ -26,7 +26,7 @@ pub struct Appended {
 /// Once another log has its name, after a removal or a merge, this one fails with [`LogsError::Replaced`].
 #[derive(Clone)]
 pub struct Log {
-    logs: Logs,
+    pub(crate) logs: Logs,
     name: Arc<str>,
     id: Arc<str>,
 }
@@ -51,12 +51,12 @@ impl Log {
         self.logs.registry.as_ref().is_some_and(|it| it.names().is_taken(&self.name, &self.id))
     }
 
-    fn to_append(&self, id: AppendId, events: Vec<Bytes>) -> Append {
+    pub(crate) fn to_append(&self, id: AppendId, events: Vec<Bytes>) -> Append {
         let (log, log_id) = (self.name.to_string(), self.id.to_string());
-        Append { log, log_id, age_ms: 0, id, events, at: None, is_routed: false }
+        Append { log, log_id, age_ms: 0, id, events, at: None, is_routed: false, is_import: false }
     }
 
-    fn to_follow(&self, from: Position, until: Option<u64>) -> Follow {
+    pub(crate) fn to_follow(&self, from: Position, until: Option<u64>) -> Follow {
         let (log, log_id) = (self.name.to_string(), self.id.to_string());
         Follow { log, log_id, from, until, is_routed: false }
     }

@@ -103,6 +103,9 @@ pub(crate) struct Append {
     pub(crate) at: Option<u64>,
     /// Whether the node is to find the leader itself.
     pub(crate) is_routed: bool,
+    /// Whether `events` are whole entries, which keep their numbers and times.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_import: bool,
 }
 
 /// Where a reader begins.
@@ -225,12 +228,16 @@ pub struct LogSummary {
     /// Whether the log has lost its name, so that only its id finds it. Only lists of logs say so.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_nameless: bool,
+    /// The number of replicas that a person has set since its creation. Only lists of logs have it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set_replicas: Option<usize>,
 }
 
 impl LogSummary {
     /// A log of which no events can be read here.
     pub(crate) fn unread(manifest: Manifest) -> Self {
-        Self { manifest, leader: None, term: 0, first: 0, next: 0, events: 0, is_nameless: false }
+        let (leader, term, first, next, events, is_nameless, set_replicas) = Default::default();
+        Self { manifest, leader, term, first, next, events, is_nameless, set_replicas }
     }
 
     /// Orders what replicas say of one log: the greatest knows most.

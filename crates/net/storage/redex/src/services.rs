@@ -106,6 +106,11 @@ where
 /// What a node does for those that use logs, with the whole mesh.
 fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
     let append = |guard: &Guard, caller, append: &Append| match append.is_routed {
+        // Imports choose their times, and pass the shares of teams.
+        true if append.is_import => {
+            guard.check(caller, Intent::Store)?;
+            guard.logs.check_client("append to", &append.log_id)
+        }
         // Readers ask for the end of a log without events.
         true if append.events.is_empty() => {
             let may_read = guard.check_id(caller, &append.log_id, Use::Read);

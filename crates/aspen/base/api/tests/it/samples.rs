@@ -1,12 +1,12 @@
 //! One value of every request and of its reply.
 
 use aspen_api::cluster::{
-    AddLearner, AddPeer, BackupPart, ChangeMembership, ClusterMember, ClusterStateResult, Done,
+    AddLearner, AddPeer, ChangeMembership, ClusterMember, ClusterStateResult, Done,
     EndedCredential, EndedCredentials, ExpungeNode, GetClusterState, GetClusterTicket, GetHealth,
     GetLeader, GetMembers, GetMetrics, GetNodeInfo, GetRaftMetrics, GetTime, HealthCheck,
     HealthReason, HealthResult, HealthStatus, InitCluster, KeyRevocation, LeaderResult,
     ListTokenKeys, Member, MembersResult, MetricsResult, NodeInfoResult, Ping, Pong,
-    PromoteLearner, RaftMetricsResult, RaftState, ReadBackup, RemoveMember, ReplicationProgress,
+    PromoteLearner, RaftMetricsResult, RaftState, RemoveMember, ReplicationProgress,
     RevokeTokenKey, SnapshotResult, TicketResult, TokenKey, TokenKeyList, TransferLeader,
     TriggerSnapshot,
 };
@@ -198,15 +198,6 @@ fn member_samples() -> Vec<Sample> {
         Sample::of(ExpungeNode { node_id, accepts_loss: false }, state()),
         Sample::of(RemoveMember { node_id, accepts_loss: false }, state()),
         Sample::of(GetMembers { asker: Some(addr) }, members),
-        Sample::of(
-            ReadBackup { id: Some(Bytes::from_static(&[9; 32])), offset: 300 },
-            BackupPart {
-                id: Bytes::from_static(&[9; 32]),
-                len: 301,
-                revision: Revision(7),
-                bytes: Bytes::from_static(b"x"),
-            },
-        ),
         Sample::of(
             ListTokenKeys { after: Some(token_key().key) },
             TokenKeyList { keys: vec![token_key()] },

@@ -1,7 +1,6 @@
-//! `cluster`: members, health, backups and recovery. The request that each verb sends.
+//! `cluster`: members, health and recovery. The request that each verb sends.
 
 mod args;
-mod backup;
 mod change;
 mod health;
 pub(crate) mod members;
@@ -103,7 +102,7 @@ pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<
             sent.map_err(|error| members::explain(&told, error.into()))?;
             Ok(Outcome::new(json!({ "status": "success" }), "ok"))
         }
-        ClusterCommand::Backup { file } => backup::run(client, &file).await,
+        ClusterCommand::Release => super::backup::release(client).await,
         ClusterCommand::Snapshot { of } => {
             let index = ask(client, of.node, TriggerSnapshot {}).await?.snapshot_index;
             let json = json!({ "status": "success", "snapshot_index": index });

@@ -53,6 +53,7 @@ pub(crate) fn isolated(program: &Path) -> Command {
             command.env_remove(name);
         }
     }
+    command.env("ASPEN_BACKUP_KEY_FILE", concat!(env!("CARGO_TARGET_TMPDIR"), "/backup.key"));
     command.env("XDG_RUNTIME_DIR", "/nonexistent").stdin(Stdio::null());
     command
 }

@@ -117,7 +117,10 @@ const COMMANDS: &[(&str, i32)] = &[
     ("cluster update-peer --node-id 9 --addr PEER", 0),
     ("cluster transfer-leader --to 9", NOT_FOUND),
     ("cluster snapshot --node 9", NOT_FOUND),
-    ("cluster backup NEW", 0),
+    ("cluster release", 0),
+    ("backup create NEW", 0),
+    ("backup schedule", 0),
+    ("backup restore FOLDER --only keys:a", NOT_FOUND),
     ("proxy start --target 127.0.0.1:1", UNAVAILABLE),
     ("blob put FILE", 0),
     ("blob get HASH", NOT_FOUND),
@@ -295,7 +298,10 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it without end.
-const OFFLINE: [&str; 9] = [
+const OFFLINE: [&str; 12] = [
+    "backup ls",
+    "backup verify",
+    "backup rm",
     "ci check",
     "worker start",
     "completions",
@@ -354,7 +360,7 @@ impl Typed {
         });
         let ran = cli.run_with(&more.iter().copied().chain(words).collect::<Vec<_>>(), TRANSACTION);
         if command.ends_with("NEW") && ran.code == 0 {
-            std::fs::remove_file(&self.new).unwrap();
+            std::fs::remove_dir_all(&self.new).unwrap();
         }
         ran
     }

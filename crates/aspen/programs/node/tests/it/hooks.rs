@@ -458,10 +458,9 @@ fn hooks_need_an_administrator_and_private_addresses_a_setting() {
 }
 
 #[test]
-fn the_secret_outlasts_a_rotation_and_is_in_no_backup() {
+fn the_secret_outlasts_a_rotation_and_a_restore() {
     let (folder, node, cli, receiver) = alone(&[]);
     let secret = receiver.hook(&cli, "h", &["--on", "kv:*"]);
-    let url = run(&cli, &["hook", "create-url", "h"]);
     let old = ticket(node.folder()).mesh_key;
     run(&cli, &["cluster", "rotate-secret"]);
     until("a new ticket", || (ticket(node.folder()).mesh_key != old).then_some(()));
@@ -473,22 +472,14 @@ fn the_secret_outlasts_a_rotation_and_is_in_no_backup() {
     shown(&cli, "h", "/deliveries/delivered", 1);
 
     let path = folder.path().join("backup");
-    run(&cli, &["cluster", "backup", path.to_str().unwrap()]);
-    let backup = std::fs::read(&path).unwrap();
-    let has = |bytes: &[u8]| backup.windows(bytes.len()).any(|window| window == bytes);
-    let key = data_encoding::BASE64.decode(&secret.as_bytes()[6..]).unwrap();
-    assert!(has(b"plain value") && !has(&key) && !has(secret.as_bytes()));
-    assert!(!has(url.rsplit('/').next().unwrap().as_bytes()));
-
-    // A restored cluster keeps its hooks, and signs with new secrets.
+    run(&cli, &["backup", "create", path.to_str().unwrap()]);
     let restored =
         start(&folder, "restored", &[&ALLOW[..], &["--restore", path.to_str().unwrap()]].concat());
     let cli = Cli::of(&restored);
-    let new = run(&cli, &["hook", "show", "h", "--secret"]);
-    assert_ne!(new, secret);
     run(&cli, &["kv", "set", "a", "restored"]);
+    run(&cli, &["cluster", "release"]);
     assert_eq!(receiver.events("h", 2)[1]["data"]["value"], "restored");
-    assert_signed(&receiver.requests("h", 204).pop().unwrap(), &new);
+    assert_signed(&receiver.requests("h", 204).pop().unwrap(), &secret);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! what must be refused.
 #![allow(clippy::unwrap_used, reason = "a failed expectation is the test's failure")]
 
+mod backups;
 mod blob_encryption;
 mod blob_shares;
 mod blobs;

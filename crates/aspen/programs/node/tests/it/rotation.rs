@@ -35,7 +35,7 @@ fn old_tickets_work_until_the_change_is_finished() {
     for stays in [
         &["cluster", "ticket"][..],
         &["cluster", "add-learner", "--node-id", "7", "--addr", &entity],
-        &["cluster", "backup", "stolen"],
+        &["backup", "create", "stolen"],
         &["kv", "set", "_sys:mesh-secret:current", "x"],
     ] {
         assert_eq!(thief.json(stays).refusal().1, "FORBIDDEN", "{stays:?}");
@@ -47,7 +47,7 @@ fn old_tickets_work_until_the_change_is_finished() {
     // A cluster from a backup has another secret, which can change too.
     let backup = folder.path().join("backup");
     let backup = backup.to_str().unwrap();
-    assert_eq!(Cli::with(&new).run(&["cluster", "backup", backup]).code, 0);
+    assert_eq!(Cli::with(&new).run(&["backup", "create", backup]).code, 0);
     let restored = start(&folder, "restored", &["--restore", backup]);
     let changed = Cli::of(&restored).run(&["cluster", "rotate-secret"]);
     assert_eq!(changed.code, 0, "{}", changed.stderr);

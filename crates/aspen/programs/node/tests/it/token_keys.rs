@@ -87,11 +87,8 @@ fn tokens_and_revocations_survive_a_restore_and_new_keys_count_only_in_their_clu
     let issue =
         |name| issued(&folder, &Cli::of(&first), &["--token", &root, "repo", "token", name]);
     let earlier = issue("earlier");
-    with(&first, &root, &["cluster", "backup", &backup]).json();
+    with(&first, &root, &["backup", "create", &backup]).json();
     let later = issue("later");
-    let seed = std::fs::read_to_string(key_file(&first)).unwrap();
-    let seed = data_encoding::HEXLOWER.decode(seed.trim().as_bytes()).unwrap();
-    assert!(!std::fs::read(&backup).unwrap().windows(seed.len()).any(|bytes| bytes == seed));
 
     let [one, other] = ["2", "3"].map(|name| start(&folder, name, &[GUARD, "--restore", &backup]));
     for node in [&one, &other] {

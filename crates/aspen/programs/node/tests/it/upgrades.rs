@@ -143,10 +143,10 @@ fn a_backup_of_a_newer_version_is_refused_and_leaves_no_trace() {
     until("the step", || (level(&cli) == u64::from(newer)).then_some(()));
     let backup = folder.path().join("backup");
     let file = backup.to_str().unwrap();
-    assert_eq!(cli.run(&["cluster", "backup", file]).code, 0);
+    assert_eq!(cli.run(&["backup", "create", file]).code, 0);
     let new = folder.path().join("2");
     let (_, log) = Node::start(&new, &["--restore", file]).err().unwrap();
-    assert!(log.contains(&format!("the backup needs feature level {newer}")), "{log}");
+    assert!(log.contains("a newer version has written the backup"), "{log}");
     assert!(!new.exists());
 }
 

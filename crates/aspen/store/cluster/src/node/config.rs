@@ -11,7 +11,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::limits::COMPARE_INTERVAL;
 use crate::runtime::Blocking;
 use aspen_kv::HistoryPolicy;
-use net_disk::{Disk, DiskFile, Room};
+use net_disk::{Disk, Room};
 use net_log::{LogOptions, WriterDrive};
 use net_node::MeshSecrets;
 
@@ -151,7 +151,7 @@ pub struct ClusterConfig {
     /// Whether it is known to have run on this folder before, which is then not empty.
     pub has_run: bool,
     /// A backup that a new folder is filled from; the node is then a cluster of its own.
-    pub backup: Option<Arc<dyn DiskFile>>,
+    pub backup: Option<super::BackupRows>,
     /// How long members wait for each other.
     pub timing: Timing,
     /// Sizes of the log.

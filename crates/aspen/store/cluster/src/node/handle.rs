@@ -25,7 +25,7 @@ use super::consensus::{Consensus, MembersWatch};
 use super::members::{Changed, Members};
 use super::replica::{Forwarding, NodeStore, Replica, ensure_none_revoked};
 use super::search::VoterProbe;
-use super::upkeep::{Backup, Upkeep};
+use super::upkeep::Upkeep;
 use crate::condition::{Condition, ensure};
 use crate::limits::APPLY_PATIENCE;
 use crate::net::{RaftService, Refused};
@@ -47,7 +47,6 @@ pub(super) struct Parts {
     pub(super) members: Arc<Members>,
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) service: RaftService,
-    pub(super) backup: Backup,
     /// Tells when the node begins to drain.
     pub(super) drains: Notify,
     /// Tells when a token may have been revoked.

@@ -33,6 +33,6 @@ pub use auth::{AuthContext, Authorizer, CheckTokens, Permit, TrustMesh};
 pub use config::{CheckpointPolicy, ClusterConfig, MachineNames, Timing};
 pub use consensus::MembersWatch;
 pub use errors::StartError;
-pub use folder::{Recovered, check_backup, recover};
+pub use folder::{BackupRows, Recovered, recover};
 pub use handle::ClusterNode;
 pub use replica::{Forwarding, NodeStore};

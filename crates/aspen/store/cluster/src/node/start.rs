@@ -17,7 +17,7 @@ use super::members::Members;
 use super::read::Reader;
 use super::replica::Replica;
 use super::search::VoterProbe;
-use super::upkeep::{Backup, Leftovers, Upkeep};
+use super::upkeep::{Leftovers, Upkeep};
 use super::write::Proposer;
 use crate::condition::ensure;
 use crate::limits::MAX_APPEND_ENTRIES;
@@ -168,7 +168,6 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         checkpoints: AtomicU64::new(0),
         tasks: Mutex::default(),
     });
-    let backup = Backup::default();
     let (drains, revocations, issuers, credentials) = Default::default();
     Parts {
         consensus,
@@ -178,7 +177,6 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         members,
         upkeep,
         service,
-        backup,
         drains,
         revocations,
         issuers,
@@ -207,7 +205,6 @@ impl ClusterNode {
         let leftovers = Leftovers {
             spool: parts.upkeep.spool.clone(),
             receiver: parts.service.receiver.clone(),
-            backup: parts.backup.clone(),
             blocking: parts.service.blocking,
         };
         parts.upkeep.start(patience, leftovers);

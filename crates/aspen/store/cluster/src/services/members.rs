@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_api::cluster::{
     AddLearner, AddPeer, ChangeMembership, Done, ExpungeNode, GetClusterState, GetClusterTicket,
-    GetMembers, InitCluster, ListTokenKeys, PromoteLearner, ReadBackup, RemoveMember,
-    RevokeTokenKey, TransferLeader, TriggerSnapshot,
+    GetMembers, InitCluster, ListTokenKeys, PromoteLearner, RemoveMember, RevokeTokenKey,
+    TransferLeader, TriggerSnapshot,
 };
 use aspen_api::service::{Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
@@ -72,7 +72,6 @@ impl Service for MembersService {
             .on(&self, |s, _, request: TransferLeader| async move {
                 s.0.transfer_leader(request.target).await.map(|()| Done {})
             })
-            .on(&self, |s, _, request: ReadBackup| async move { s.0.read_backup(request).await })
             .on(&self, |s, _, list: ListTokenKeys| async move { s.0.list_token_keys(list).await })
             .on(&self, |s, caller, request: RevokeTokenKey| async move {
                 s.0.revoke_token_key(&caller, request).await

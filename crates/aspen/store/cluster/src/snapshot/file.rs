@@ -19,8 +19,8 @@ use net_log::EntryId;
 use net_types::{Instant, lock, lock_for_disk};
 
 const MAGIC: [u8; 8] = *b"ASPENSNP";
-/// Backups are snapshot files. So also raise the version when a service can no longer read its old rows.
-const VERSION: u32 = 2;
+/// The version of snapshots and backups. Also raise it when a service can no longer read its old rows.
+pub const ROWS_VERSION: u32 = 2;
 const HEAD_BYTES: usize = 12;
 /// Bytes hashed at a time.
 const HASH_RUN_BYTES: usize = 1 << 20;
@@ -82,7 +82,7 @@ pub(crate) fn read_chunks(
     if head[..8] != MAGIC {
         return Err(damaged("it is of another kind"));
     }
-    if head[8..] != VERSION.to_le_bytes() {
+    if head[8..] != ROWS_VERSION.to_le_bytes() {
         return Err(damaged("another version wrote it; only that version can read it"));
     }
     let mut at = HEAD_BYTES as u64;
@@ -222,7 +222,7 @@ impl Spool {
         if let Some(file) = self.newest().filter(|file| file.progress.applied == Some(applied)) {
             return Ok(file);
         }
-        // The log does not continue the others any more, or a backup needs their room.
+        // The log does not continue the others any more.
         self.remove_idle(|_| true)?;
         // A file that will not fit is not begun.
         let bytes = view.tables().bytes();
@@ -257,7 +257,7 @@ impl Spool {
             len += bytes.len() as u64;
             Ok(())
         };
-        put(&[&MAGIC[..], &VERSION.to_le_bytes()].concat())?;
+        put(&[&MAGIC[..], &ROWS_VERSION.to_le_bytes()].concat())?;
         let mut stream = SnapshotStream::new();
         let mut frame = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES + 4);
         while let Some(chunk) = stream.next_chunk(view.tables())? {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use aspen_kv::Header;
 use aspen_kv::snapshot::{Restore, SnapshotStream};
 
+pub use file::ROWS_VERSION;
 pub(crate) use file::{SnapshotFile, SnapshotId, Spool, read_chunks};
 pub(crate) use receive::{ReceiveError, Receiver};
 

@@ -15,7 +15,7 @@ use openraft::{OptionalSend, Snapshot};
 
 use super::durable::{RaftLog, flush};
 use crate::runtime::Blocking;
-use crate::snapshot::{SnapshotData, SnapshotFile, Spool};
+use crate::snapshot::{SnapshotData, Spool};
 use crate::state::{Progress, Store, StoreError};
 use crate::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, Types, entry_id, log_id};
 
@@ -65,8 +65,14 @@ impl StateMachine {
         &self.spool
     }
 
+    /// The newest state.
+    pub(crate) fn view(&self) -> Result<Arc<crate::state::StoreView>, StoreError> {
+        self.store.view()
+    }
+
     /// The newest state as a file, which is written unless one is there.
-    pub(crate) async fn snapshot_file(&self) -> io::Result<SnapshotFile> {
+    #[cfg(test)]
+    pub(crate) async fn snapshot_file(&self) -> io::Result<crate::snapshot::SnapshotFile> {
         let (spool, view) = (self.spool.clone(), self.store.view().map_err(StoreError::into_io)?);
         self.blocking.run(move || spool.file_of(&view)).await?.map_err(StoreError::into_io)
     }

@@ -37,5 +37,6 @@ pub use client::{ClusterBlobs, with_blobs};
 pub use contents::Contents;
 pub use error::BlobsError;
 pub use hold::{Hold, RowBlobs};
-pub use pins::{MissingPins, Pins};
+pub use pins::{MissingPins, Pins, pin_of};
 pub use service::part;
+pub use sweep::{needs_of, pause_sweep};

@@ -41,7 +41,8 @@ fn key(blob: BlobHash, name: &str) -> Result<(String, Key), ApiError> {
     Ok((blob.to_string(), Key::new(name.to_owned()).map_err(invalid)?))
 }
 
-fn parse(row: &KeyValue) -> Option<(BlobHash, String)> {
+/// The blob and the name of a file, if a row is of this table.
+pub fn pin_of(row: &KeyValue) -> Option<(BlobHash, String)> {
     let (blob, name) = PINS.parse(&row.key)?;
     Some((blob.parse().ok()?, String::from_utf8_lossy(name.as_bytes()).into_owned()))
 }
@@ -57,7 +58,7 @@ impl Pins {
         while let Some(scan) = next {
             let page = self.0.store.scan(scan.clone()).await?;
             next = aspen_api::Request::next(&scan, &page);
-            let names = page.entries.iter().filter_map(parse).map(|(_, name)| name);
+            let names = page.entries.iter().filter_map(pin_of).map(|(_, name)| name);
             for found in names.filter(|found| name.is_none_or(|name| name == found)) {
                 self.0.store.write(vec![PINS.delete(&key(blob, &found)?)?]).await?;
                 count += 1;
@@ -94,13 +95,14 @@ impl MissingPins {
         let range = KeyRange::new(start.start().to_vec(), end.map(Into::into));
         let scan = local(range.map_err(invalid)?);
         let rows = self.site.store.scan(scan.clone()).await?;
-        let missing = self.inventory.missing_names(rows.entries.iter().filter_map(parse).collect());
+        let missing =
+            self.inventory.missing_names(rows.entries.iter().filter_map(pin_of).collect());
         let mut page = missing.await.map_err(aspen_api::invalid)?;
         // A name may have been released meanwhile.
         if !page.units.is_empty() {
             let now = self.site.store.scan(scan).await?.entries;
             let kept = rows.entries.iter().filter(|row| now.iter().any(|it| it.key == row.key));
-            let missing = self.inventory.missing_names(kept.filter_map(parse).collect());
+            let missing = self.inventory.missing_names(kept.filter_map(pin_of).collect());
             page = missing.await.map_err(aspen_api::invalid)?;
         }
         let last = rows.entries.last().filter(|_| rows.continuation_token.is_some());

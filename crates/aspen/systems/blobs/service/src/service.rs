@@ -23,7 +23,7 @@ const FULL_DELAY: Duration = Duration::from_secs(1);
 pub fn part(site: &Site, clients: Clients) -> Part {
     let service = BlobService { site: site.clone(), clients };
     Part::service(service)
-        .tables(&[&hold::HOLDS, &crate::pins::PINS])
+        .tables(&[&hold::HOLDS, &crate::pins::PINS, &sweep::PAUSES])
         .work(sweep::run(site.clone()))
 }
 

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use aspen_api::kv::ScanKeys;
+use aspen_api::kv::{KeyValue, Lifetime, ScanKeys};
 use aspen_api::{ApiError, KeyRange, KeyValueStore, Request};
-use aspen_part::Site;
+use aspen_part::{Site, Tables};
+use aspen_table::{Hex, Table};
+use bytes::Bytes;
 use net_blobs::{BlobHash, Needed, Sweep};
 
 use crate::BlobsError;
@@ -15,6 +17,38 @@ use crate::large::{self, Reference};
 const INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Lost blobs that one sweep names in the log.
 const LOGGED: usize = 20;
+
+/// Empty rows with a time to live, by a random number. No blob is released while there is one.
+pub(crate) const PAUSES: Table<Hex, Bytes> = Table::raw("blob_pauses", "_sys:blob-pause/{}");
+
+/// Keeps all blobs that rows have needed from now on, for a time; zero ends that. A backup needs it.
+pub async fn pause_sweep(
+    store: &impl KeyValueStore,
+    id: u64,
+    time: Duration,
+) -> Result<(), ApiError> {
+    let (key, ttl_ms) = (PAUSES.key(&Hex(id))?, time.as_millis() as u64);
+    match ttl_ms {
+        0 => store.delete(key).await.map(drop),
+        _ => store.set_with_lifetime(key, Bytes::new(), Lifetime::Ttl { ttl_ms }).await.map(drop),
+    }
+}
+
+/// The blobs that a row needs, each with the name that keeps it. `INTERNAL_ERROR` if the row is damaged.
+pub fn needs_of(
+    tables: &Tables,
+    row: &KeyValue,
+) -> Result<Vec<(&'static str, BlobHash)>, ApiError> {
+    let mut needs =
+        Vec::from_iter(Reference::of(&row.item.value).map(|value| (large::NAME, value.hash)));
+    let table =
+        tables.all().iter().find(|table| row.key.as_bytes().starts_with(table.prefix().as_bytes()));
+    if let Some((table, name)) = table.and_then(|table| Some((table, table.blob_name()?))) {
+        let blobs = table.blobs_of(&row.key, row.item.value.clone())?;
+        needs.extend(blobs.into_iter().map(|blob| (name, BlobHash(blob))));
+    }
+    Ok(needs)
+}
 
 /// Releases blobs now and then while this node leads.
 pub(crate) async fn run(site: Site) {
@@ -39,11 +73,9 @@ pub(crate) async fn release(site: &Site, due: Sweep) -> Result<u64, ApiError> {
     Ok(lost.len() as u64)
 }
 
-/// The blobs of all rows and all holds, at one revision.
+/// The blobs of all rows and all holds, at one revision. During a pause it has no name, so none is released.
 async fn needed(site: &Site) -> Result<Needed, ApiError> {
-    let tables = site.tables.all().iter().filter_map(|table| Some((table.blob_name()?, *table)));
-    let tables: Vec<_> = tables.collect();
-    let names = tables.iter().map(|(name, _)| *name);
+    let names = site.tables.all().iter().filter_map(|table| table.blob_name());
     let by_name = names.chain([large::NAME]).map(|name| (name, Default::default())).collect();
     let mut needed = Needed { by_name, ..Needed::default() };
     // The value of any key can refer to a large value, so all keys are read.
@@ -52,17 +84,14 @@ async fn needed(site: &Site) -> Result<Needed, ApiError> {
         let page = site.store.scan(scan.clone()).await?;
         next = scan.next(&page);
         for row in &page.entries {
-            let key = row.key.as_bytes();
+            if PAUSES.parse(&row.key).is_some() {
+                return Ok(Needed::default());
+            }
             let held = HOLDS.parse(&row.key).and_then(|(blob, _)| blob.parse::<BlobHash>().ok());
             needed.held.extend(held);
-            let value = Reference::of(&row.item.value);
-            needed.by_name.entry(large::NAME).or_default().extend(value.map(|value| value.hash));
-            for (name, table) in &tables {
-                if key.starts_with(table.prefix().as_bytes()) {
-                    // After an error no blob is released, as the row may need any.
-                    let blobs = table.blobs_of(&row.key, row.item.value.clone())?;
-                    needed.by_name.entry(name).or_default().extend(blobs.into_iter().map(BlobHash));
-                }
+            // After an error no blob is released, as the row may need any.
+            for (name, blob) in needs_of(&site.tables, row)? {
+                needed.by_name.entry(name).or_default().insert(blob);
             }
         }
     }

@@ -57,7 +57,7 @@ pub fn part(forge: &Arc<Forge>) -> Part {
         saving: Mutex::default(),
     });
     let part = Part { services: vec![pipelines.clone()], ..Part::default() }.tables(rows::TABLES);
-    part.work(async move { pipelines.site.while_leading(|_| pipelines.lead()).await })
+    part.work(async move { pipelines.site.while_active(|_| pipelines.lead()).await })
 }
 
 fn not_found(text: impl Into<String>) -> ApiError {

@@ -92,11 +92,12 @@ pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// The position of a cache, which is empty afterwards unless it can be trusted.
-fn load(cache: &Path, row: &RepoRow, revision: Revision) -> io::Result<Position> {
+/// The position of a cache, which is empty afterwards unless it can be trusted. A cache from before `restored`
+/// may have pushes that the repository has lost.
+fn load(cache: &Path, row: &RepoRow, [restored, revision]: [Revision; 2]) -> io::Result<Position> {
     let is_valid = |known: &Position| {
         known.boot == *BOOT
-            && !revision.is_restored_since(known.revision)
+            && known.revision >= restored
             && known.version <= row.version
             && known.last_pack <= row.last_pack
             && ["HEAD", "config", "packed-refs", "refs", "objects/pack"]
@@ -146,11 +147,12 @@ pub(crate) fn read_refs(cache: &Path) -> io::Result<Refs> {
 pub(crate) async fn sync(
     forge: Arc<Forge>,
     git: Git,
-    (row, revision): (RepoRow, Revision),
+    (row, created, revision): (RepoRow, Revision, Revision),
     lock: Lock,
 ) -> ApiResult<()> {
     let (cache, own) = (git.folder.clone(), row.clone());
-    let mut position = on_disk(move || load(&cache, &own, revision)).await?;
+    let restored = forge.site.era().await?.max(created);
+    let mut position = on_disk(move || load(&cache, &own, [restored, revision])).await?;
     if position.version == row.version {
         return Ok(());
     }

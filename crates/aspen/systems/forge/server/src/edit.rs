@@ -149,7 +149,8 @@ impl Edit {
 
     /// Brings the cache to the state that was read.
     pub(crate) async fn sync(&self) -> ApiResult<Git> {
-        let state = (self.read.clone(), self.revision());
+        let created = self.txn.row(&REPOS, &self.read.repo.name)?.map(|row| row.created);
+        let state = (self.read.clone(), created.unwrap_or_default(), self.revision());
         to_the_end(cache::sync(self.forge.clone(), self.git(), state, self.lock.clone())).await?;
         Ok(self.git())
     }

@@ -7,7 +7,7 @@ use aspen_auth::{TokenId, revocation_key};
 use aspen_forge::requests::ListedToken;
 use aspen_forge::{Branch, NEWS, Oid, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary};
 use aspen_part::AnyStore;
-use aspen_table::{AnyTable, Column, Hex, Row, RowKey, Scan, Table};
+use aspen_table::{AnyTable, Column, Hex, PartRole, Row, RowKey, Scan, Table};
 use net_blobs::{BlobHash, Part};
 
 use crate::edit::retry;
@@ -17,6 +17,9 @@ use crate::{ApiResult, EVENTS};
 
 /// The name that keeps the blobs of packs and of LFS objects.
 pub(crate) const BLOB_NAME: &str = "git";
+
+/// What `backup restore --only` calls a repository.
+const KIND: &str = "repo";
 
 /// The repositories.
 pub const REPOS: Table<RepoName, RepoRow> =
@@ -36,36 +39,44 @@ pub const REPOS: Table<RepoName, RepoRow> =
         .aliases(|name, RepoRow { repo, .. }| {
             [repo.id, repo.content_id].map(|id| (id.to_string(), name.to_string())).into()
         })
+        .part_of(KIND, PartRole::Root)
         .readers(Scope::Repos, |name, _| name.as_str());
 /// The ids of removed repositories and contents whose rows are not deleted yet.
-pub const REMOVED: Table<RepoId, RepoName> = Table::new("removed_repos", "forge:removed/{}");
+pub const REMOVED: Table<RepoId, RepoName> =
+    Table::new("removed_repos", "forge:removed/{}").part_of(KIND, PartRole::Removal);
 /// By sequence number. The objects of a pack may refer to objects of earlier packs.
 pub(crate) const PACKS: Table<(RepoId, Hex), PackRow> = Table::new("packs", "forge:pack/{}/{}")
     .blobs(BLOB_NAME, |pack: &PackRow| vec![pack.blob.0])
-    .known_as("repository");
+    .known_as("repository")
+    .part_of(KIND, PartRole::Contents);
 /// By SHA-256.
 pub(crate) const LFS_OBJECTS: Table<(RepoId, String), Part> =
     Table::new("lfs_objects", "forge:lfs/{}/{}")
         .blobs(BLOB_NAME, |data: &Part| vec![data.hash.0])
-        .known_as("LFS store");
+        .known_as("LFS store")
+        .part_of(KIND, PartRole::Contents);
 pub(crate) const REFS: Table<(RepoId, String), RefRow> =
-    Table::<(RepoId, String), RefRow>::new("refs", "forge:ref/{}/{}").columns(&[
-        Column::text("content_id", |(id, _), _| id.to_string()),
-        Column::text("name", |(_, name), _| name.clone()),
-        Column::text("object", |_, row| row.oid.to_string()),
-        Column::text("pusher", |_, row| row.pusher.name.to_string()),
-    ]);
+    Table::<(RepoId, String), RefRow>::new("refs", "forge:ref/{}/{}")
+        .part_of(KIND, PartRole::Contents)
+        .columns(&[
+            Column::text("content_id", |(id, _), _| id.to_string()),
+            Column::text("name", |(_, name), _| name.clone()),
+            Column::text("object", |_, row| row.oid.to_string()),
+            Column::text("pusher", |_, row| row.pusher.name.to_string()),
+        ]);
 /// By the number of the review and the id of the change.
 pub(crate) const CHANGES: Table<(RepoId, Hex, String), SignedChange> =
-    Table::new("review_changes", "forge:change/{}/{}/{}");
+    Table::new("review_changes", "forge:change/{}/{}/{}").part_of(KIND, PartRole::Contents);
 /// The fold of each issue's changes, for lists.
-pub(crate) const ISSUES: Summaries =
-    Table::new("issues", "forge:issue/{}/{}").columns(REVIEW_COLUMNS);
+pub(crate) const ISSUES: Summaries = Table::new("issues", "forge:issue/{}/{}")
+    .part_of(KIND, PartRole::Contents)
+    .columns(REVIEW_COLUMNS);
 /// The same for patches.
-pub(crate) const PATCHES: Summaries =
-    Table::new("patches", "forge:patch/{}/{}").columns(REVIEW_COLUMNS);
+pub(crate) const PATCHES: Summaries = Table::new("patches", "forge:patch/{}/{}")
+    .part_of(KIND, PartRole::Contents)
+    .columns(REVIEW_COLUMNS);
 pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
-    Table::new("open_patches", "forge:open/{}/{}");
+    Table::new("open_patches", "forge:open/{}/{}").part_of(KIND, PartRole::Contents);
 /// The tokens that members have signed for people, by id.
 pub(crate) const TOKENS: Table<String, ListedToken> =
     Table::<String, ListedToken>::new("issued_tokens", "_sys:issued-token/{}")

@@ -84,7 +84,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
     });
     let part = Part::service(HookService::new(hooks.clone()))
         .tables(rows::TABLES)
-        .work(async move { hooks.site.while_leading(|_| supervisor::run(&hooks)).await });
+        .work(async move { hooks.site.while_active(|_| supervisor::run(&hooks)).await });
     Ok(WebPart::from(part).page(urls::page(site.clone())))
 }
 

@@ -39,8 +39,6 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 const STALL_MS: u64 = 2_000;
 /// Time after which the leader looks at the room on its disk again.
 const DISK_CHECK_MS: u64 = 5_000;
-/// Numbers that a restored cluster leaves out. The old cluster may have given them to jobs after the backup.
-const NUMBERS_AFTER_RESTORE: u64 = 1_000_000_000;
 
 /// Sends an answer once the transaction is stored, or the error that kept it from that.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), ApiError>) + Send + Sync>;
@@ -214,12 +212,12 @@ impl<'s> Term<'s> {
             })
             .await?;
         }
-        if found.revision.is_restored_since(head) {
-            job_table.last_number += NUMBERS_AFTER_RESTORE;
-        }
+        // The old cluster, or an earlier restore, may have given the next numbers to other jobs.
+        job_table.last_number = job_table.last_number.max(site.era().await?.0);
         job_table.now_ms = site.member.wall().0;
         job_table.renew_all();
-        let (queued, workers) = Default::default();
+        let (queued, mut workers): (_, Workers) = Default::default();
+        workers.is_quiet = site.is_quiet().await?;
         Ok(Self {
             site,
             commands,
@@ -240,6 +238,7 @@ impl<'s> Term<'s> {
                 engine.hook_is_tight.notify_one();
             }
             let planned_ms = self.wait().await;
+            self.workers.is_quiet = self.workers.is_quiet && self.site.is_quiet().await?;
             let settled = self.read().await?;
             let usual = self.job_table.now_ms.saturating_sub(STALL_MS)
                 ..=planned_ms.saturating_add(STALL_MS);
@@ -276,7 +275,8 @@ impl<'s> Term<'s> {
         let timer_ms = timer_ms.map_or(u64::MAX, |timer_ms| timer_ms.max(now_ms));
         let timer = Duration::from_millis(timer_ms - now_ms);
         // The clock may be set meanwhile.
-        let timer = timer.min(Duration::from_secs(if timer_ms == u64::MAX { 60 } else { 1 }));
+        let is_idle = timer_ms == u64::MAX && !self.workers.is_quiet;
+        let timer = timer.min(Duration::from_secs(if is_idle { 60 } else { 1 }));
         if let Ok(Some(command)) = tokio::time::timeout(timer, self.commands.recv()).await {
             self.queued.push_back(command);
         }

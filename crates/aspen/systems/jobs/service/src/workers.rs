@@ -46,6 +46,8 @@ pub(crate) struct Workers {
     /// The places and ids of the workers that wait for each type. The worker that has waited longest is first.
     waiting: BTreeMap<JobType, BTreeSet<(u64, u64)>>,
     last_place: u64,
+    /// Whether the cluster was restored and is not released yet. No worker gets a job then.
+    pub(crate) is_quiet: bool,
     /// The answers of this transaction.
     pub(crate) replies: Vec<Reply>,
 }
@@ -169,6 +171,9 @@ impl Workers {
 
     /// The worker that has waited longest among those for which a job is ready.
     fn next_match(&self, job_table: &JobTable) -> Option<u64> {
+        if self.is_quiet {
+            return None;
+        }
         let ready = self.waiting.iter().filter(|(job_type, _)| job_table.has_ready(job_type));
         let firsts = ready.filter_map(|(job_type, waiting)| {
             waiting.iter().find(|(_, worker)| job_table.next_for(*worker, job_type).is_some())

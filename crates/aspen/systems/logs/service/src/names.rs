@@ -1,7 +1,7 @@
 //! The names of logs, as rows of the cluster's store.
 //!
 //! A log keeps its name until it is removed; its row changes when it has begun, and when its replicas move. A
-//! cluster that begins from a backup has another mesh and none of the logs.
+//! cluster that begins from a backup enters each log again as it restores it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl StoreNames {
     }
 }
 
-/// Forgets the names of all logs. A cluster that begins from a backup has none of their events.
+/// Forgets the names of all logs, whose rows in a backup name the replicas of the old cluster.
 pub async fn forget_names(store: &impl KeyValueStore) -> Result<(), ApiError> {
     NAMES.scan().clear(store).await.map(drop)
 }

@@ -5,7 +5,7 @@
 //! it.
 //!
 //! Invariants: a member says that it has a secret only once the secret is in its data folder. A non-member with
-//! only the old secret cannot learn a new secret, neither here nor from a backup.
+//! only the old secret cannot learn a new secret, neither here nor from the rows in a backup.
 
 mod file;
 mod follow;
@@ -18,5 +18,5 @@ pub use follow::ensure_followed;
 pub use requests::{
     ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState, each_request,
 };
-pub use rows::forget_secrets;
+pub use rows::store_own_secrets;
 pub use service::{Settings, part};

@@ -111,10 +111,16 @@ pub(crate) async fn write(
     }
 }
 
-/// Forgets the secrets of the cluster that a backup is from. The new cluster has a secret of its own.
-pub async fn forget_secrets(store: &impl KeyValueStore) -> Result<(), ApiError> {
-    CURRENT.scan().clear(store).await?;
-    USED.scan().clear(store).await.map(drop)
+/// Replaces the secrets of the cluster that a backup is from with this node's secrets. New members learn the
+/// first secret from the row.
+pub async fn store_own_secrets(site: &Site) -> Result<(), ApiError> {
+    CURRENT.scan().clear(&site.store).await?;
+    USED.scan().clear(&site.store).await?;
+    let text = std::fs::read_to_string(site.folder.join(crate::MESH_KEY_FILE)).ok();
+    let lines = text
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(|| internal("cannot read the mesh secret"))?;
+    write(&site.store, &lines, &[site.mesh.entity_id()], None).await
 }
 
 /// Notes that a member has the secrets of a revision.
@@ -179,8 +185,5 @@ mod tests {
         note(&store, MemberId(7), row.revision).await.unwrap();
         note(&store, MemberId(8), Revision(0)).await.unwrap();
         assert_eq!(members(&store, row.revision).await.unwrap(), [MemberId(7)]);
-
-        forget_secrets(&store).await.unwrap();
-        assert!(read(&store, &left_out).await.unwrap().is_none());
     }
 }

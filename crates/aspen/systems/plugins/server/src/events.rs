@@ -55,6 +55,10 @@ pub(crate) async fn run(running: Weak<Running>) {
         if registrations.wait_for(|all| !all.patterns.is_empty()).await.is_err() {
             return;
         }
+        let Some(store) = running.upgrade().map(|it| it.context.site.node.store.clone()) else {
+            return;
+        };
+        aspen_part::released(&store).await;
         let Some(running) = running.upgrade() else { return };
         if let Err(error) = lead(&running).await {
             tracing::warn!(plugin = running.context.name, %error, "cannot read events; retrying");

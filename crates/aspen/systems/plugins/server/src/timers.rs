@@ -36,6 +36,10 @@ pub(crate) async fn run(running: Weak<Running>) {
 }
 
 async fn keep(running: Weak<Running>, timer: TimerConfig) {
+    let Some(store) = running.upgrade().map(|it| it.context.site.node.store.clone()) else {
+        return;
+    };
+    aspen_part::released(&store).await;
     loop {
         tokio::time::sleep(Duration::from_millis(timer.interval_ms)).await;
         let Some(running) = running.upgrade() else { return };

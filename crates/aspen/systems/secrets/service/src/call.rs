@@ -91,6 +91,17 @@ request! {
     reply: Done;
     kind: |_| Kind::Node;
     needs: |_| Needs::Open;
+
+    /// Reads a secret of the mount `secret` for the node itself, which needs the credentials of an outside
+    /// server. The answer is a JSON object with its fields. Only the node's own systems may ask.
+    pub struct ReadNodeSecret {
+        /// The path in the mount.
+        pub path: String [MAX_PATH_BYTES],
+    }
+    number: family::SECRETS, 4;
+    reply: SecretText;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::Admin("read secrets for the node");
 }
 
 /// Commands, after their mount, that may be repeated: a second answer is as good as the first.

@@ -42,8 +42,8 @@ mod unsealer;
 
 pub use arguments::parse_seconds;
 pub use call::{
-    CheckToken, GetSealKey, Operation, RevokeToken, SealKeyReply, SecretsCall, SecretsReply,
-    each_request,
+    CheckToken, GetSealKey, Operation, ReadNodeSecret, RevokeToken, SealKeyReply, SecretsCall,
+    SecretsReply, each_request,
 };
 pub use service::{ROOT_TOKEN_FILE, part};
 

@@ -20,8 +20,8 @@ use crate::system::{Engines, System, TABLES, plain_path};
 use crate::trail::{AuditTrail, Logs};
 use crate::unsealer::{Sealed, Unsealer};
 use crate::{
-    CallArguments, CheckToken, Failure, GetSealKey, RevokeToken, SealKeyReply, SecretsCall,
-    SecretsReply, audit, engines, revocation,
+    CallArguments, CheckToken, Failure, GetSealKey, Operation, ReadNodeSecret, RevokeToken,
+    SealKeyReply, SecretsCall, SecretsReply, audit, engines, revocation,
 };
 
 /// Time between two attempts to write an audit log that has failed.
@@ -89,6 +89,7 @@ impl Service for SecretsService {
             .on(&self.0, give_seal_key)
             .on(&self.0, revoke_token)
             .on(&self.0, check_token)
+            .on(&self.0, read_for_node)
     }
 
     fn start(&self) -> BoxFuture<'_, Result<(), ApiError>> {
@@ -148,6 +149,47 @@ async fn check_token(
     is_known
         .then_some(Done {})
         .ok_or_else(|| ApiError::new(ErrorCode::Forbidden, "permission denied"))
+}
+
+async fn read_for_node(
+    secrets: Arc<Secrets>,
+    caller: Caller,
+    request: ReadNodeSecret,
+) -> Result<SecretText, ApiError> {
+    if caller.origin != Origin::Process {
+        return Err(ApiError::new(
+            ErrorCode::Forbidden,
+            "only the node itself reads secrets without a token",
+        ));
+    }
+    let call = SecretsCall {
+        operation: Operation::Read,
+        path: format!("secret/data/{}", request.path),
+        token: None,
+        arguments: SecretText::new(String::new()),
+        wrap_seconds: None,
+        client: None,
+    };
+    let failed = |code, why: &str| {
+        ApiError::new(code, format!("cannot read the secret {}: {why}", request.path))
+    };
+    let trail =
+        Arc::new(AuditTrail::new(secrets.logs.clone(), &call, caller.origin, secrets.now_ms()));
+    let (own_trail, clock) = (trail.clone(), secrets.clone());
+    let work = async move {
+        let sealed = |_| Failure { status: 503, text: "the secrets are sealed".to_owned() };
+        secrets.system().await.map_err(sealed)?.read_for_node(&call, own_trail).await
+    };
+    let reply = trail.record(work, move || clock.now_ms()).await;
+    let body: serde_json::Value = serde_json::from_str(reply.body.expose()).unwrap_or_default();
+    match (reply.status, &body["data"]["data"]) {
+        (200, fields) => Ok(SecretText::new(fields.to_string())),
+        (404, _) => Err(failed(
+            ErrorCode::NotFound,
+            "it does not exist. Store it with `aspen-cli secret put`",
+        )),
+        _ => Err(failed(ErrorCode::ServiceUnavailable, &body["errors"].to_string())),
+    }
 }
 
 async fn call(

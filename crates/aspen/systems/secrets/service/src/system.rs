@@ -179,6 +179,22 @@ impl System {
         }
     }
 
+    /// Reads a path without a token, for the node itself.
+    pub(crate) async fn read_for_node(
+        &self,
+        call: &SecretsCall,
+        trail: Arc<AuditTrail>,
+    ) -> Result<SecretsReply, Failure> {
+        let (path, now_ms) = (&policy::path(plain_path(&call.path)?), trail.now_ms);
+        let guard =
+            &Arc::new(CallGuard { given: CallArguments::parse(path, "", MAX_JSON_BYTES)?, trail });
+        let (lineage, team) = Default::default();
+        let task = Task { operation: Operation::Read, path, guard, lineage, team, now_ms };
+        task.trail().name_token("node");
+        task.trail().begin().await?;
+        Ok(reply(path, self.behind(guard).mounted(&task, &self.view().await?).await?))
+    }
+
     /// The system as the endpoints of one call have it: each change passes the guard.
     fn behind(&self, guard: &Arc<CallGuard>) -> Self {
         let rows = self.rows.behind(guard.clone());

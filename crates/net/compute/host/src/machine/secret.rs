@@ -15,9 +15,17 @@ use super::{Machine, MachineError, new_seed, unusable};
 /// How often a node looks whether the file has changed.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// Begins a secret that is written as its 32 bytes. A backup has these, and not the text that they derive from.
+const BYTES: &str = "bytes:";
+
 impl Machine {
     pub(super) fn read_secret(&self) -> Result<MeshSecrets, MachineError> {
-        let read = |text: &str| Ok::<_, Infallible>(MeshSecret::from_cookie(text));
+        let read = |text: &str| {
+            let bytes =
+                text.strip_prefix(BYTES).and_then(|digits| HEXLOWER.decode(digits.as_bytes()).ok());
+            let secret = bytes.and_then(|bytes| bytes.try_into().ok()).map(MeshSecret::new);
+            Ok::<_, Infallible>(secret.unwrap_or_else(|| MeshSecret::from_cookie(text)))
+        };
         self.secret_lines()?.read(read).map_err(|never| match never {})
     }
 
@@ -32,6 +40,17 @@ impl Machine {
             "" => Err(MachineError::NoSecret(path)),
             text => text.parse().map_err(|error| MachineError::Secret { path, error }),
         }
+    }
+
+    /// Creates the secret of a mesh that continues the data of another mesh, whose first secret was `first`.
+    pub fn begin_restored_mesh(&self, first: &MeshSecret) -> Result<(), MachineError> {
+        let (path, mut lines) =
+            (self.secret_file(), SecretLines::new(HEXLOWER.encode(&new_seed())));
+        lines.first = Some(format!("{BYTES}{}", HEXLOWER.encode(first.as_bytes())));
+        super::create_folder(self.folder())?;
+        // First, so that no crash leaves a mesh without a list of logs.
+        mark_new_mesh(path).map_err(unusable(path))?;
+        write_private(path, &lines.to_string()).map_err(unusable(path))
     }
 
     /// Creates a new mesh secret. Nodes accept the one before as well, until [`Machine::settle_secret`].

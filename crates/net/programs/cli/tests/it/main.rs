@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed step fails its test")]
 
 mod aggregators;
+mod backups;
 mod blobs;
 mod capabilities;
 mod channels;

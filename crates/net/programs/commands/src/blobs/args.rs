@@ -101,7 +101,7 @@ Examples:
         #[arg(long)]
         wait: bool,
     },
-    /// Store old blobs as Reed-Solomon shards, which take less space than three copies; or list the policies
+    /// Store old blobs as Reed-Solomon shards or on an outside S3 server; or list the policies
     ///
     /// With 4+2, six machines each store a quarter of a blob, and any two of them may be lost. A policy applies
     /// to a blob of 64 KiB or more if each of its names has one. All S3 objects have the name "s3". Without the
@@ -109,6 +109,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   net-mesh blob policy archive/ --erasure 4+2 --after 7days
+  net-mesh blob policy old/ --cold s3://archive/mesh --after 90days
   net-mesh blob policy                          list the policies
   net-mesh blob policy archive/ --remove")]
     Policy(PolicyOptions),
@@ -126,13 +127,20 @@ pub struct PolicyOptions {
     /// How the names of the blobs begin; "" for all. The longest prefix counts
     pub prefix: Option<String>,
     /// Data shards and parity shards
-    #[arg(long, value_name = "DATA+PARITY", requires = "prefix")]
+    #[arg(long, value_name = "DATA+PARITY", requires = "prefix", group = "tier")]
     pub erasure: Option<Erasure>,
+    /// Keep their only copy, encrypted, on an S3 server. Each node needs AWS_ACCESS_KEY_ID,
+    /// AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL in its environment, or --credentials
+    #[arg(long, value_name = "s3://BUCKET/PREFIX", requires = "prefix", group = "tier")]
+    pub cold: Option<String>,
+    /// In a cluster: the secret that has these variables as its fields
+    #[arg(long, value_name = "SECRET", requires = "cold", conflicts_with_all = ["erasure", "remove"])]
+    pub credentials: Option<String>,
     /// Time after a blob was last stored or pinned [default: 7days]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "erasure", conflicts_with = "remove")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "tier", conflicts_with = "remove")]
     pub after: Option<Duration>,
     /// Remove the policy
-    #[arg(long, requires = "prefix", conflicts_with = "erasure")]
+    #[arg(long, requires = "prefix", conflicts_with = "tier")]
     pub remove: bool,
 }
 

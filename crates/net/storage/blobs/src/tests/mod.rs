@@ -1,6 +1,7 @@
 //! Nodes that lie or have another version, and stores that lose their disks.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod cold;
 mod hostile;
 mod messages;
 mod model;

@@ -10,7 +10,7 @@ use crate::totals::{PIECE, key};
 use crate::{BlobError, BlobHash, KeepOptions, Policy};
 
 fn policy(code: &str, after_ms: u64) -> Option<Policy> {
-    Some(Policy { erasure: code.parse().unwrap(), after_ms })
+    Some(Policy { tier: crate::Tier::Shards(code.parse().unwrap()), after_ms })
 }
 
 /// The codes and numbers of a blob's shards, and its whole copies.

@@ -157,7 +157,7 @@ fn shards_that_crowd_a_zone_keep_a_whole_copy_elsewhere() {
     (0..7).for_each(|_| world.join());
     world.topology.nodes.values_mut().for_each(|node| node.location.machine = None);
     world.put("old");
-    let policy = Policy { erasure: Erasure { data: 4, parity: 2 }, after_ms: 0 };
+    let policy = Policy { tier: crate::Tier::Shards(Erasure { data: 4, parity: 2 }), after_ms: 0 };
     world.policies.set("old", Some(policy), 0).unwrap();
     world.settle();
     // Zone 0 has a third node, which takes the shard of a node that leaves zone 1.
@@ -178,7 +178,7 @@ fn no_blob_is_lost_and_a_quiet_mesh_moves_nothing() {
     let mut world = World::default();
     (0..18).for_each(|_| world.join());
     (0..300).for_each(|at| world.put(if at % 3 == 0 { "old" } else { "new" }));
-    let policy = Policy { erasure: Erasure { data: 4, parity: 2 }, after_ms: 0 };
+    let policy = Policy { tier: crate::Tier::Shards(Erasure { data: 4, parity: 2 }), after_ms: 0 };
     world.policies.set("old", Some(policy), 0).unwrap();
     (0..12).for_each(|_| world.join());
     world.settle();

@@ -24,6 +24,7 @@ use super::repair::Broken;
 use super::share::Share;
 use super::task::{Input, MayLead, SWEEP, Task, view_of};
 use super::{files, id_bytes};
+use crate::copy::Entry;
 use crate::limits::{
     LOG_CACHE_BYTES, LOG_HEARTBEAT, LOG_SEGMENT_BYTES, MAX_LOG_BATCH_EVENTS, MAX_LOG_EVENT_BYTES,
     MAX_LOG_SEGMENT_BYTES, MAX_WAITING_APPENDS,
@@ -308,7 +309,12 @@ impl ReplicaHandle {
 
     /// Appends events, if this replica leads.
     pub(crate) async fn append(&self, append: Append) -> Result<Appended, LogsError> {
-        let events = &append.events;
+        let imported =
+            append.events.iter().filter(|_| append.is_import).cloned().map(Entry::decode);
+        let imported = imported.collect::<Result<Vec<_>, _>>()?;
+        let unpacked = imported.iter().map(Entry::events).collect::<Result<Vec<_>, _>>()?.concat();
+        let events = if append.is_import { &unpacked } else { &append.events };
+        let begins_at = imported.first().filter(|_| append.at == Some(0)).map(Entry::follows);
         let found: usize = events.iter().map(Bytes::len).sum();
         if found > MAX_LOG_EVENT_BYTES || events.len() > MAX_LOG_BATCH_EVENTS {
             return Err(LogsError::TooLarge { found, limit: MAX_LOG_EVENT_BYTES });
@@ -317,7 +323,12 @@ impl ReplicaHandle {
         let (reply, answer) = oneshot::channel();
         let sent = self.inputs.send(Input::Append(append, reply)).await;
         sent.map_err(|_| LogsError::Stopping)?;
-        answer.await.unwrap_or(Err(LogsError::Stopping))
+        let appended = answer.await.unwrap_or(Err(LogsError::Stopping))?;
+        if let Some(first) = begins_at {
+            // The leader's own first entry would be newer than all events, and hide that some were dropped.
+            let _ = self.drop_before(first).await;
+        }
+        Ok(appended)
     }
 
     /// Drops the events before one, if this replica leads.
@@ -407,6 +418,7 @@ impl ReplicaHandle {
             next: event(committed),
             events: count_events(&self.log, committed).unwrap_or_default(),
             is_nameless: false,
+            set_replicas: None,
         };
         let report = ReplicaReport {
             node: self.own.0,

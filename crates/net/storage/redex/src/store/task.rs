@@ -344,6 +344,9 @@ impl Task {
         if let Some(error) = self.lost_end() {
             return Err(Box::new((reply, error)));
         }
+        if append.is_import {
+            return self.import(append, reply);
+        }
         let done = match self.disk.done(id, *at) {
             Ok(done) => done,
             Err(error) => return Err(Box::new((reply, error))),
@@ -372,6 +375,24 @@ impl Task {
         if let Some(entry) = self.replica.propose(payload, &mut self.disk) {
             self.waiting.push_back(Waiting { entry, head, reply });
         }
+        Ok(())
+    }
+
+    /// Appends whole entries.
+    fn import(&mut self, append: &Append, reply: Reply) -> Result<(), Box<(Reply, LogsError)>> {
+        let (tip, mut last) = (self.disk.tip, None);
+        let checked = match append.at.filter(|at| *at != tip.end()) {
+            Some(asked) => Err(LogsError::Moved { asked, next: tip.end() }),
+            None => crate::copy::check_sequence(tip, &append.events),
+        };
+        let head = match checked {
+            Ok(head) => head,
+            Err(error) => return Err(Box::new((reply, error))),
+        };
+        for payload in &append.events {
+            last = self.replica.propose(payload.clone(), &mut self.disk);
+        }
+        self.waiting.extend(last.map(|entry| Waiting { entry, head, reply }));
         Ok(())
     }
 

@@ -1,7 +1,5 @@
 //! The verbs of `cluster`, with their arguments and help.
 
-use std::path::PathBuf;
-
 use aspen_api::MemberId;
 use clap::{Args, Subcommand};
 use net_types::PeerAddr;
@@ -43,15 +41,11 @@ pub(crate) enum ClusterCommand {
     /// Create a cluster of one node: the first one in the ticket.
     #[command(after_help = "Example:\n  aspen-cli --ticket cluster-ticket.txt cluster init")]
     Init,
-    /// Back up the cluster to a file. Writes continue meanwhile.
-    #[command(after_help = "\
-Examples:
-  aspen-cli cluster backup monday.aspen
-  aspen-node --data-dir ./restored --restore monday.aspen    a new cluster from it")]
-    Backup {
-        /// The file. It must not exist yet.
-        file: PathBuf,
-    },
+    /// Let a restored cluster run its hooks, schedules, jobs and pipelines.
+    ///
+    /// They may repeat what the old cluster did after the backup. Stop the old cluster first.
+    #[command(after_help = "Example:\n  aspen-cli cluster release")]
+    Release,
     /// List the members and their roles.
     #[command(after_help = "Example:\n  aspen-cli --json cluster status")]
     Status,

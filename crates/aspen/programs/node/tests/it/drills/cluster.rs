@@ -203,6 +203,25 @@ impl Cluster {
         fs::remove_dir_all(self.data(old).join("blobs")).unwrap();
     }
 
+    /// Destroys all nodes, and restores a backup on three new ones.
+    pub(super) fn restore(&self, archive: &str) {
+        let old: Vec<u64> = self.running().keys().copied().collect();
+        for id in &old {
+            self.kill(*id);
+            fs::remove_dir_all(self.data(*id)).unwrap();
+        }
+        let [first, second, third] = [1, 2, 3].map(|step| old[old.len() - 1] + step);
+        fs::rename(
+            self.data(old[0]).with_extension("seal"),
+            self.data(first).with_extension("seal"),
+        )
+        .unwrap();
+        self.start_with(first, &["--restore", archive]);
+        self.add_learner(second);
+        self.add_learner(third);
+        self.admin(&format!("cluster change-membership {first} {second} {third}"));
+    }
+
     /// Changes one byte in each 16 KiB of a node's blobs.
     pub(super) fn damage_blobs(&self, id: u64) {
         let files =

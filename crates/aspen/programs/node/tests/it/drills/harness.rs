@@ -50,6 +50,11 @@ impl Writer {
         self.acknowledged.lock().unwrap().clone()
     }
 
+    /// Forgets the rounds after a number of acknowledged ones: they may be lost.
+    pub(super) fn keep_rounds(&self, count: usize) {
+        self.acknowledged.lock().unwrap().truncate(count);
+    }
+
     pub(super) fn next_round(&self) -> Round {
         Round { number: self.started.fetch_add(1, SeqCst) + 1, receipt: String::new() }
     }

@@ -21,7 +21,7 @@ use crate::state::{Progress, Store};
 use crate::storage::RaftLog;
 
 pub(super) use rescue::restore;
-pub use rescue::{Recovered, check_backup, recover};
+pub use rescue::{BackupRows, Recovered, recover};
 
 const STATE_FOLDER: &str = "state";
 const LOG_FOLDER: &str = "log";

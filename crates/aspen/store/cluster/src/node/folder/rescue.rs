@@ -6,35 +6,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use aspen_api::cluster::{BackupPart, ReadBackup};
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Compact, Consistency};
-use aspen_api::limits::BACKUP_PART_BYTES;
-use aspen_api::{ApiError, ErrorCode, Level, Revision};
-use aspen_kv::snapshot::Restore;
+use aspen_api::limits::GENERATED_LEASE_ID_BASE;
+use aspen_api::{ApiError, ErrorCode, Revision, UnixMillis};
+use aspen_kv::export::{FrozenRows, RawRow, export};
 use aspen_kv::{Command, Header, Proposal, TableId};
-use bytes::Bytes;
-use net_disk::{DiskFile, is_full};
 use net_log::EntryId;
-use net_types::lock;
 use openraft::entry::RaftEntry as _;
 use openraft::impls::{Entry, EntryPayload};
 
 use super::{Folder, SNAPSHOT_FOLDER, open};
-use crate::condition::ensure;
 use crate::member_file::{MemberFile, new_cluster};
 use crate::net::MAX_ENTRIES_BYTES;
 use crate::node::config::ClusterConfig;
 use crate::node::errors::StartError;
 use crate::node::handle::ClusterNode;
-use crate::snapshot::{Spool, read_chunks};
-use crate::state::{Progress, StateWriter, StoreError};
+use crate::snapshot::{ROWS_VERSION, Spool};
+use crate::state::{Progress, StoreError, StoreView};
 use crate::storage::StateMachine;
 use crate::types::{Member, Membership, Proposed, RaftEntry, StoredMembership, log_id, raft_entry};
 
-/// Where a cluster continues that had come so far.
-fn continuation(index: u64) -> u64 {
-    (index / Revision::ERA + 1) * Revision::ERA
+/// Revisions that a cluster leaves out if the clock is behind its last revision.
+const WRONG_CLOCK_GAP: u64 = 1 << 40;
+
+/// Where a cluster continues that had come so far: at the time in microseconds. No cluster writes a million
+/// entries a second, so that is above all revisions of the old cluster, and of its earlier restores. It stays
+/// below 2^53, which JSON readers hold exactly.
+fn continuation(index: u64, now: UnixMillis) -> u64 {
+    let by_clock = now.0.saturating_mul(1_000).min(GENERATED_LEASE_ID_BASE - WRONG_CLOCK_GAP);
+    if by_clock > index { by_clock } else { index + WRONG_CLOCK_GAP }
 }
 
 /// This node as the only member.
@@ -53,124 +54,66 @@ fn leave(file: &MemberFile) -> io::Result<()> {
     file.write()
 }
 
-/// Fills a state that was never used from a backup, and makes its node the only member.
+/// The rows of a backup in their order, page by page; `None` after the last page. A call blocks.
+pub type BackupRows = Arc<dyn Fn() -> io::Result<Option<Vec<RawRow>>> + Send + Sync>;
+
+/// Fills a state that was never used from a backup, and makes its node the only member. A state that an earlier
+/// start has filled stays.
 pub(crate) fn restore(
     config: &ClusterConfig,
     Folder { log, store, file, .. }: &Folder,
-    backup: &Arc<dyn DiskFile>,
+    rows: &BackupRows,
 ) -> Result<(), StartError> {
-    ensure(store.progress() == Progress::default() && log.last().is_none(), || {
-        StartError::Config("the data folder holds a cluster already; restore into a new one".into())
-    })?;
-    let saved = header_of(backup)?;
+    if store.progress() != Progress::default() || log.last().is_some() {
+        return Ok(());
+    }
+    let first = rows()?.unwrap_or_default();
+    let saved = first.first().and_then(RawRow::header);
+    let saved = saved.ok_or_else(|| StoreError::Damaged("the backup has no header".into()))?;
     leave(file)?;
-    let index = continuation(saved.applied_revision.0);
+    let index = continuation(saved.applied_revision.0, net_clock::now());
     let applied = EntryId { term: 1, index };
     let membership = StoredMembership::new(Some(log_id(applied)), alone(config)?);
-    let progress = Progress { applied: Some(applied), membership };
-    // What watchers saw of the old cluster is compacted, so that they begin again.
-    let header = Header {
-        applied_revision: Revision(index),
-        oldest_revision: Revision(index),
-        ..saved.clone()
-    };
-    store.replace(progress, |state| fill(state, backup, &header))?;
-    tracing::info!(
-        revision = saved.applied_revision.0,
-        keys = saved.key_count,
-        continues_at = index,
-        "the backup is restored"
-    );
+    let header = saved.restored(Revision(index));
+    store.replace(Progress { applied: Some(applied), membership }, |state| {
+        let mut page = Some(first);
+        while let Some(all) = page {
+            for RawRow { table, key, value } in all {
+                let value = if table == TableId::Meta { header.to_bytes() } else { value };
+                state.put(table, &key, &value)?;
+            }
+            page = rows()?;
+        }
+        Ok(header.clone())
+    })?;
+    tracing::info!(keys = header.key_count, continues_at = index, "the keys and rows are restored");
     Ok(())
 }
 
-/// Reads a backup to its end: `InvalidData` if it is none, not whole, or above the feature level `top`.
-pub fn check_backup(backup: &Arc<dyn DiskFile>, top: Level) -> io::Result<()> {
-    let too_new = |level| StoreError::TooNew { what: "the backup".into(), level, top };
-    let header = header_of(backup);
-    match header.and_then(|header| ensure(header.level <= top, || too_new(header.level))) {
-        Ok(()) => Ok(()),
-        Err(StoreError::Damaged(what)) => {
-            let text = format!("this is not a whole file of \"aspen-cli cluster backup\": {what}");
-            Err(io::Error::new(io::ErrorKind::InvalidData, text))
-        }
-        Err(error) => Err(error.into_io()),
+impl FrozenRows for StoreView {
+    fn header(&self) -> &Header {
+        Self::header(self)
+    }
+
+    fn version(&self) -> u32 {
+        ROWS_VERSION
+    }
+
+    fn page(
+        &self,
+        after: Option<(TableId, &[u8])>,
+        limit: (usize, usize),
+    ) -> Result<Vec<RawRow>, String> {
+        export(self.tables(), after, limit).map_err(|error| error.to_string())
     }
 }
 
-/// What a backup says of itself.
-fn header_of(backup: &Arc<dyn DiskFile>) -> Result<Header, StoreError> {
-    let (mut restore, mut header) = (Restore::new(), None);
-    read_chunks(backup, |chunk| {
-        let whole = restore.push(chunk, &mut |_, _, _| Ok::<_, StoreError>(()))?;
-        header = whole.or(header.take());
-        Ok(())
-    })?;
-    header.ok_or_else(|| StoreError::Damaged("the backup ends early".into()))
-}
-
-fn fill(
-    state: &mut StateWriter<'_, '_>,
-    backup: &Arc<dyn DiskFile>,
-    header: &Header,
-) -> Result<Header, StoreError> {
-    let mut restore = Restore::new();
-    read_chunks(backup, |chunk| {
-        let mut put = |table, key: &[u8], value: &[u8]| match table {
-            TableId::Meta => state.put(table, key, &header.to_bytes()),
-            _ => state.put(table, key, value),
-        };
-        restore.push(chunk, &mut put).map(drop).map_err(Into::into)
-    })?;
-    Ok(header.clone())
-}
-
 impl ClusterNode {
-    /// Reads a part of a backup: one begins with the first part.
-    pub(crate) async fn read_backup(&self, read: ReadBackup) -> Result<BackupPart, ApiError> {
-        let failed = |error: io::Error| {
-            tracing::error!(%error, "the backup cannot be made");
-            if is_full(&error) {
-                let text =
-                    "the data disk of this node has no room for a backup: ask another member";
-                return ApiError::new(ErrorCode::DiskFull, text);
-            }
-            ApiError::new(ErrorCode::InternalError, "the backup cannot be made: see the node's log")
-        };
-        let parts = &*self.0;
-        let file = match read.id {
-            None => {
-                parts.replica.reader.wait_until(Consistency::Linearizable).await?;
-                let file = parts.service.state.snapshot_file().await.map_err(failed)?;
-                *lock(&parts.backup) = Some((file.clone(), true));
-                file
-            }
-            Some(id) => {
-                let mut backup = lock(&parts.backup);
-                let begun = backup.as_mut().filter(|(file, _)| file.id.0 == *id);
-                let text = "this backup is no longer there: begin again";
-                let (file, was_read) =
-                    begun.ok_or_else(|| ApiError::new(ErrorCode::Conflict, text))?;
-                *was_read = true;
-                file.clone()
-            }
-        };
-        let left = file.len.saturating_sub(read.offset).min(BACKUP_PART_BYTES as u64) as usize;
-        let (medium, offset) = (file.file.clone(), read.offset);
-        let part = move || {
-            let mut bytes = vec![0; left];
-            medium.read_at(&mut bytes, offset).map(|()| bytes)
-        };
-        let bytes = parts.consensus.config.blocking.run(part).await.and_then(|read| read);
-        if read.offset + left as u64 == file.len {
-            *lock(&parts.backup) = None;
-        }
-        Ok(BackupPart {
-            id: Bytes::copy_from_slice(&file.id.0),
-            len: file.len,
-            revision: Revision(file.progress.applied.map_or(0, |id| id.index)),
-            bytes: bytes.map_err(failed)?.into(),
-        })
+    /// All rows at the newest revision. Their files stay on the disk until the result is dropped.
+    pub async fn freeze_rows(&self) -> Result<Arc<dyn FrozenRows>, ApiError> {
+        self.0.replica.reader.wait_until(Consistency::Linearizable).await?;
+        let view = self.0.service.state.view();
+        Ok(view.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?)
     }
 }
 
@@ -214,8 +157,8 @@ pub async fn recover(config: ClusterConfig) -> Result<Recovered, StartError> {
 
 /// Entries that end a cluster's history and begin that of a cluster of one.
 fn ending(last: EntryId, config: &ClusterConfig) -> Result<Vec<RaftEntry>, StartError> {
-    let id =
-        |after: u64| log_id(EntryId { term: last.term, index: continuation(last.index) + after });
+    let index = continuation(last.index, net_clock::now());
+    let id = |after: u64| log_id(EntryId { term: last.term, index: index + after });
     // Watchers saw revisions that are lost, so they begin again.
     let revision = Revision(id(0).index());
     let command = Command::Compact { request: Compact { revision } };

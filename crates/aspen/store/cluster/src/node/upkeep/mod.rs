@@ -33,7 +33,7 @@ use crate::types::{Types, next_index};
 use compare::Comparison;
 use stalls::Stalls;
 
-pub(super) use leftovers::{Backup, Leftovers};
+pub(super) use leftovers::Leftovers;
 
 /// Wait before a proposal is tried again.
 const RETRY: Duration = Duration::from_millis(200);

@@ -116,7 +116,7 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
             }
             Err(error) if error.code == ErrorCode::Compacted => {
                 reached = Revision(oldest(&feed.site.store, from).await?.0 - 1);
-                feed.note_gap(&gap(from, reached));
+                feed.note_gap(&gap(from, reached, feed.site.era().await?));
                 has_gap = true;
             }
             Err(error) => return Err(error),
@@ -135,8 +135,8 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
 }
 
 /// Why the changes of some revisions cannot be read.
-fn gap(from: Revision, to: Revision) -> String {
-    match Revision(to.0 + 1).is_restored_since(from) {
+fn gap(from: Revision, to: Revision, era: Revision) -> String {
+    match from < era {
         true => "the cluster was restored; any events that the hook had not read at the time of the backup are lost"
             .to_owned(),
         false => format!(

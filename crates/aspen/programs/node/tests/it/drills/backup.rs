@@ -1,0 +1,38 @@
+//! The drill in which all machines are destroyed, and a backup is all that is left.
+
+use tempfile::TempDir;
+
+use super::PATIENCE;
+use super::cluster::Shells;
+use super::harness::Drill;
+
+/// Backs up while all probes write, and restores on new nodes.
+fn destroy_and_restore(drill: &Drill, archive: &str) {
+    let mut counts = Vec::new();
+    drill.while_writing(|| {
+        counts = drill.for_each(|writer| writer.acknowledged().len());
+        // Hooks and daemons have then answered these rounds.
+        assert!(drill.losses(PATIENCE).is_empty());
+        assert_eq!(drill.cluster.admin(&format!("backup create {archive}"))["status"], "complete");
+    });
+    drill.writers.iter().zip(counts).for_each(|(writer, count)| writer.keep_rounds(count));
+    drill.cluster.restore(archive);
+    drill.cluster.wait_for_complaint("cluster release");
+    drill.cluster.admin("cluster release");
+    drill.write_all();
+    drill.cluster.wait_for_health("healthy");
+    drill.check();
+}
+
+#[test]
+#[ignore = "slow: .ci/nightly runs it"]
+fn all_nodes_are_destroyed_and_a_backup_is_restored() {
+    let folder = TempDir::new().unwrap();
+    let (drill, archive) =
+        (Drill::start(&folder, Shells::default()), folder.path().join("archive"));
+    // The second backup is of a restored cluster, and continues the first one.
+    for _ in 0..2 {
+        destroy_and_restore(&drill, archive.to_str().unwrap());
+    }
+    drill.cluster.admin(&format!("backup verify {}", archive.display()));
+}

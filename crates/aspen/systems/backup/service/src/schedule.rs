@@ -1,0 +1,348 @@
+//! Backups that the leader makes by itself. It needs no token, and reads the credentials of the server from
+//! their secret each time.
+//!
+//! Invariant: a backup stays due until it has ended, so the next leader continues it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::cluster::Done;
+use aspen_api::service::Caller;
+use aspen_api::{ApiError, ErrorCode, invalid};
+use aspen_part::Site;
+use aspen_schedules::{Calendar, When};
+use aspen_table::{Column, Table};
+use data_encoding::HEXLOWER;
+use net_backup::{Archive, Backup, BackupKey, Manifest, Objects, is_s3};
+use net_redex::Logs;
+use net_types::{Exit, Failure};
+use rand_core::{OsRng, RngCore};
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use crate::create::Door;
+use crate::limits::{LATE_TIME, MAX_BACKUP_SCHEDULES, MAX_TEXT_BYTES};
+use crate::requests::{
+    BackupSchedule, BackupSchedules, ListBackupSchedules, RemoveBackupSchedule, SetBackupSchedule,
+};
+use crate::service::Backups;
+
+const DOMAIN: &[u8] = b"aspen-backup-key-v1";
+/// Longest time between two looks at the clock.
+const LOOK: Duration = Duration::from_secs(10);
+/// The first and the longest pause after a failed backup, in milliseconds.
+const RETRY_MS: (u64, u64) = (30_000, 3_600_000);
+
+/// A schedule as it is stored.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    pub(crate) schedule: BackupSchedule,
+    /// The key of the archive, sealed with the first mesh secret.
+    key: String,
+}
+
+/// By location.
+pub(crate) const SCHEDULES: Table<String, Stored> =
+    Table::<String, Stored>::json("backup_schedules", "_sys:backup/{}").columns(&[
+        Column::text("location", |_, row| row.schedule.location.clone()),
+        Column::text("cron", |_, row| row.schedule.cron.clone()),
+        Column::number("keep", |_, row| row.schedule.keep),
+        Column::date("due_ms", |_, row| Some(row.schedule.due_ms)),
+        Column::date("last_backup_ms", |_, row| row.schedule.last_backup_ms),
+        Column::optional_text("failure", |_, row| row.schedule.failure.clone()),
+    ]);
+
+impl BackupSchedule {
+    fn calendar(&self) -> Result<Calendar, String> {
+        Calendar::new(&When::Cron {
+            expression: self.cron.clone(),
+            timezone: self.timezone.clone(),
+        })
+    }
+
+    fn next_ms(&self, now_ms: u64) -> u64 {
+        self.calendar().ok().and_then(|calendar| calendar.after(now_ms)).unwrap_or(u64::MAX)
+    }
+
+    /// A time beyond the next run was set by a clock that was ahead.
+    fn is_due(&self, now_ms: u64) -> bool {
+        self.due_ms <= now_ms
+            || self.due_ms > self.next_ms(now_ms.saturating_add(LATE_TIME.as_millis() as u64))
+    }
+
+    /// What health says of it.
+    pub(crate) fn fault(&self, now_ms: u64) -> Option<String> {
+        let (location, late_ms) = (&self.location, now_ms.saturating_sub(self.due_ms));
+        match &self.failure {
+            Some(why) => Some(format!(
+                "the backup to {location} has failed (see `aspen-cli backup schedule`): {why}"
+            )),
+            None if Duration::from_millis(late_ms) > LATE_TIME => Some(format!(
+                "the backup to {location} is {} hours late. See the leader's log",
+                late_ms / 3_600_000
+            )),
+            None => None,
+        }
+    }
+
+    /// Notes an attempt, with its backup if it has made one.
+    fn note(&mut self, made: Option<&Manifest>, failure: Option<String>, now_ms: u64) {
+        if let Some(made) = made.filter(|made| made.gap_count == 0) {
+            (self.last_backup, self.last_backup_ms) = (made.id.clone(), Some(made.created_ms));
+        }
+        self.due_ms = self.next_ms(now_ms);
+        // Further backups with the same gaps would only push older backups out.
+        if made.is_none() {
+            let pause_ms = (RETRY_MS.0 << self.failure_count.min(16)).min(RETRY_MS.1);
+            self.due_ms = self.due_ms.min(now_ms + pause_ms);
+        }
+        self.failure_count =
+            if failure.is_some() { self.failure_count.saturating_add(1) } else { 0 };
+        self.failure = failure.map(|why| why[..why.floor_char_boundary(MAX_TEXT_BYTES)].to_owned());
+    }
+
+    async fn objects(&self, site: &Site) -> Result<Objects, Failure> {
+        let Some(path) = self.credentials.clone() else {
+            return Ok(Objects::from_environment(&self.location)?);
+        };
+        let values = crate::credentials(&site.others, path).await.map_err(Failure::usage)?;
+        Ok(Objects::at(&self.location, &|name| values.get(name).cloned())?)
+    }
+}
+
+fn key_of(bytes: Option<Vec<u8>>) -> Option<BackupKey> {
+    bytes?.try_into().ok().map(BackupKey::new)
+}
+
+pub(crate) async fn set(
+    site: Arc<Site>,
+    caller: Caller,
+    request: SetBackupSchedule,
+) -> Result<BackupSchedule, ApiError> {
+    let SetBackupSchedule { mut schedule, key } = request;
+    if schedule.calendar().map_err(invalid)?.after(site.member.wall().0).is_none() {
+        return Err(invalid("this cron expression has no time in the future"));
+    }
+    if !is_s3(&schedule.location)
+        && (!schedule.location.starts_with('/') || schedule.credentials.is_some())
+    {
+        return Err(invalid(
+            "a schedule needs s3://BUCKET/PREFIX, or the absolute path of a folder without --credentials",
+        ));
+    }
+    if std::path::absolute(&site.folder)
+        .is_ok_and(|own| std::path::Path::new(&schedule.location).starts_with(own))
+    {
+        return Err(invalid("the backups must be outside of the data folder"));
+    }
+    let key = key_of(HEXLOWER.decode(key.expose().as_bytes()).ok())
+        .ok_or_else(|| invalid("invalid key"))?;
+    let open = async {
+        Ok::<_, Failure>(
+            Archive::open_or_create(schedule.objects(&site).await?, key.clone()).await?,
+        )
+    };
+    open.await.map_err(|failure| {
+        let code = if failure.exit == Exit::Denied {
+            ErrorCode::Forbidden
+        } else {
+            ErrorCode::InvalidRequest
+        };
+        ApiError::new(code, format!("the leader cannot use the location: {}", failure.message))
+    })?;
+    aspen_mesh_secret::ensure_followed(&site).await?;
+    let mut nonce = [0; 32];
+    OsRng.fill_bytes(&mut nonce);
+    let key = &HEXLOWER.encode(&site.mesh.secrets().first.seal(DOMAIN, nonce, key.as_bytes()));
+    let others = SCHEDULES
+        .scan()
+        .all(&site.store)
+        .await?
+        .rows
+        .into_iter()
+        .filter(|row| row.key != schedule.location);
+    if others.count() >= MAX_BACKUP_SCHEDULES {
+        return Err(invalid(format!(
+            "there are {MAX_BACKUP_SCHEDULES} schedules already; remove one first"
+        )));
+    }
+    (schedule.due_ms, schedule.failure, schedule.failure_count) = (site.member.wall().0, None, 0);
+    let schedule = &schedule;
+    let update = site.update(caller.request_id, |txn| async move {
+        let old = txn.get(&SCHEDULES, &schedule.location).await?.map(|old| old.schedule);
+        let (last_backup, last_backup_ms) =
+            old.map(|it| (it.last_backup, it.last_backup_ms)).unwrap_or_default();
+        let schedule = BackupSchedule { last_backup, last_backup_ms, ..schedule.clone() };
+        txn.set(
+            &SCHEDULES,
+            &schedule.location,
+            &Stored { schedule: schedule.clone(), key: key.clone() },
+        );
+        Ok(schedule)
+    });
+    update.await
+}
+
+pub(crate) async fn remove(
+    site: Arc<Site>,
+    caller: Caller,
+    request: RemoveBackupSchedule,
+) -> Result<Done, ApiError> {
+    let location = &request.location;
+    let update = site.update(caller.request_id, |txn| async move {
+        let absent = || {
+            ApiError::new(
+                ErrorCode::NotFound,
+                format!("{location} has no schedule; `aspen-cli backup schedule` lists them"),
+            )
+        };
+        txn.get(&SCHEDULES, location).await?.ok_or_else(absent)?;
+        txn.delete(&SCHEDULES, location);
+        Ok(Done {})
+    });
+    update.await
+}
+
+pub(crate) async fn list(
+    site: Arc<Site>,
+    _: Caller,
+    _: ListBackupSchedules,
+) -> Result<BackupSchedules, ApiError> {
+    let rows =
+        SCHEDULES.scan().all(&site.store).await?.complete()?.into_iter().take(MAX_BACKUP_SCHEDULES);
+    Ok(BackupSchedules { schedules: rows.map(|row| row.value.schedule).collect() })
+}
+
+/// Makes one backup. A folder without the archive is an error: it may not be mounted on this member.
+async fn back_up(
+    site: &Site,
+    Stored { schedule, key }: &Stored,
+) -> Result<(Archive, Manifest), Failure> {
+    aspen_mesh_secret::ensure_followed(site).await?;
+    let key = HEXLOWER
+        .decode(key.as_bytes())
+        .ok()
+        .and_then(|key| site.mesh.secrets().first.open(DOMAIN, &key));
+    let key =
+        key_of(key).ok_or_else(|| Failure::other("its key is damaged; set the schedule again"))?;
+    let archive = Archive::open(schedule.objects(site).await?, key).await?;
+    let (door, logs) = (Door::Node(&site.others), Logs::through(&site.mesh, site.mesh.node_id()));
+    let backup = Backup::begin(&archive, Arc::default()).await?;
+    let copy = async { Ok(backup.copy(&door.source(&backup, (&logs, &site.blobs)).await?).await?) };
+    let manifest = door.paused(copy).await?;
+    Ok((archive, backup.commit(manifest).await?))
+}
+
+async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {
+    let BackupSchedule { location, keep, .. } = &stored.schedule;
+    tracing::info!(location, "a scheduled backup begins");
+    let (made, failure) = match back_up(site, &stored).await {
+        Ok((archive, made)) => {
+            tracing::info!(
+                location,
+                id = made.id,
+                added_bytes = made.added_bytes,
+                "the backup is stored"
+            );
+            let kept =
+                if *keep > 0 { archive.keep(&made, *keep as usize).await.err() } else { None };
+            let gaps = made.gaps.first().map(|first| {
+                format!("{} things could not be read, such as {first}", made.gap_count)
+            });
+            let failure = gaps.or(kept.map(|error| format!("it is stored, but {error}")));
+            (Some(made), failure)
+        }
+        Err(failure) => (None, Some(failure.message)),
+    };
+    let failure = failure.map(|why| why.replace("`net-mesh ", "`aspen-cli "));
+    failure
+        .iter()
+        .for_each(|why| tracing::error!(location, "a scheduled backup has failed: {why}"));
+    let (stored, made, failure) = (&stored, made.as_ref(), &failure);
+    let note = site.update(None, |txn| async move {
+        // A person may have changed the schedule meanwhile.
+        if let Some(mut now) = txn.get(&SCHEDULES, location).await?.filter(|now| now == stored) {
+            txn.allow_on_full_disk();
+            now.schedule.note(made, failure.clone(), site.member.wall().0);
+            txn.set(&SCHEDULES, location, &now);
+        }
+        Ok(Done {})
+    });
+    note.await.map(drop)
+}
+
+/// Makes the backup that is due first. Returns the time until the next look.
+async fn step(site: &Site) -> Result<Duration, ApiError> {
+    let (rows, now_ms) = (SCHEDULES.scan().all(&site.store).await?.rows, site.member.wall().0);
+    let mut all: Vec<Stored> = rows.into_iter().map(|row| row.value).collect();
+    all.sort_by_key(|it| it.schedule.due_ms);
+    let next = all.first().map_or(Duration::MAX, |it| {
+        LOOK.min(Duration::from_millis(it.schedule.due_ms.saturating_sub(now_ms)))
+    });
+    match all.into_iter().find(|it| it.schedule.is_due(now_ms)) {
+        Some(due) => Box::pin(run(site, due)).await.map(|()| Duration::ZERO),
+        None => Ok(next),
+    }
+}
+
+impl Backups {
+    pub(crate) async fn run_schedules(self: Arc<Self>) {
+        let site = &self.site;
+        let lead = |_| async move {
+            let mut watch = SCHEDULES.watch(&site.store);
+            watch.changed().await;
+            loop {
+                match step(site).await {
+                    Ok(pause) => drop(timeout(pause, watch.changed()).await),
+                    Err(_) => sleep(LOOK).await,
+                }
+            }
+        };
+        site.while_active(lead).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn nightly() -> BackupSchedule {
+        let (location, cron, timezone) = ("/b".into(), "0 3 * * *".into(), "UTC".into());
+        let (keep, credentials, due_ms, last_backup, last_backup_ms, failure, failure_count) =
+            Default::default();
+        BackupSchedule {
+            location,
+            cron,
+            timezone,
+            keep,
+            credentials,
+            due_ms,
+            last_backup,
+            last_backup_ms,
+            failure,
+            failure_count,
+        }
+    }
+
+    #[test]
+    fn a_failed_backup_is_repeated_soon_and_reported_until_one_succeeds() {
+        let mut schedule = nightly();
+        for pause_ms in [30_000, 60_000] {
+            schedule.note(None, Some("no answer".into()), 4 * HOUR);
+            assert_eq!(schedule.due_ms, 4 * HOUR + pause_ms);
+            assert!(schedule.fault(4 * HOUR).is_some_and(|text| text.ends_with("no answer")));
+        }
+        schedule.note(Some(&Manifest::default()), None, 5 * HOUR);
+        assert_eq!((schedule.due_ms, schedule.fault(28 * HOUR)), (27 * HOUR, None));
+        assert!(schedule.fault(30 * HOUR).is_some_and(|text| text.contains("3 hours late")));
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_does_not_stop_the_backups() {
+        let mut schedule = nightly();
+        schedule.note(Some(&Manifest::default()), None, 1_000 * HOUR);
+        assert!(schedule.is_due(5 * HOUR) && !schedule.is_due(1_000 * HOUR));
+    }
+}

@@ -1,0 +1,31 @@
+//! `backup` and `node start --restore`.
+
+use crate::program::{Running, answer, command, run};
+
+#[test]
+fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
+    let [old, new, far] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [archive, key, file] =
+        ["b", "key", "f"].map(|name| far.path().join(name).display().to_string());
+    let (old, new, key) = (old.path(), new.path(), ["--backup-key-file", &key]);
+    let node = Running::start(old, "0", None);
+    std::fs::write(&file, "a text").unwrap();
+    let hash = answer(old, &["blob", "put", &file])["hash"].as_str().unwrap().to_owned();
+    answer(old, &["log", "create", "orders"]);
+    answer(old, &["log", "append", "orders", "first"]);
+    let made = answer(old, &[&["backup", "create", &archive][..], &key].concat());
+    assert_eq!([&made["files"], &made["logs"]], [1, 1]);
+    assert_eq!(node.end("-TERM"), Some(0));
+
+    let start = [
+        &["--identity", "1", "node", "start", "--listen", "127.0.0.1:0", "--restore", &archive][..],
+        &key,
+    ]
+    .concat();
+    assert_eq!(run(old, &start).status.code(), Some(2), "this machine has a mesh");
+    assert_eq!(Running::spawn(&mut command(new, &start)).end("-TERM"), Some(0));
+    let _node = Running::spawn(&mut command(new, &start));
+    let shown = |words: &[&str]| String::from_utf8(run(new, words).stdout).unwrap();
+    assert!(shown(&["blob", "get", &hash]).contains("a text"));
+    assert!(shown(&["log", "tail", "orders", "--from", "0", "--end"]).contains("first"));
+}

@@ -1,0 +1,283 @@
+//! `backup`: the parts that a mesh and a cluster share.
+
+mod args;
+
+use std::path::PathBuf;
+
+use net_backup::{Archive, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Verified};
+use net_blobs::Blobs;
+use net_console::{size, watch as watch_bytes};
+use net_redex::Logs;
+use net_types::Progress;
+use serde_json::{Value, json};
+
+pub use self::args::{ArchiveCommand, Create, Location, RestoreOnly};
+use crate::{Column, Failure, Printer, Text, aborted_by_signal};
+
+const COLUMNS: &[Column] = &[
+    ("ID", "id"),
+    ("STATUS", "status"),
+    ("KEYS", "keys"),
+    ("FILES", "files"),
+    ("LOGS", "logs"),
+    ("DAEMONS", "daemons"),
+    ("BYTES", "bytes"),
+    ("ADDED", "added_bytes"),
+    ("ORIGIN", "origin"),
+    ("SCHEDULED", "is_scheduled"),
+];
+
+/// A program, as far as backups differ between the two.
+#[derive(Clone, Copy, Debug)]
+pub struct Program {
+    /// Its name.
+    pub name: &'static str,
+    /// Its folder in the user's configuration.
+    pub folder: &'static str,
+    /// The variable that names a key file.
+    pub key_variable: &'static str,
+}
+
+impl Program {
+    /// The file with the key of an archive.
+    pub fn key_file(self, named: Option<PathBuf>) -> Result<PathBuf, BackupError> {
+        let variable = std::env::var_os(self.key_variable).filter(|value| !value.is_empty());
+        BackupKey::file(named.or(variable.map(PathBuf::from)).as_deref(), self.folder)
+    }
+
+    /// Opens an archive that exists.
+    pub async fn open(self, at: &Location) -> Result<Archive, Failure> {
+        let objects = Objects::from_environment(&at.location)?;
+        // A wrong location is the more likely mistake.
+        objects.is_empty().await?;
+        let key = BackupKey::load(&self.key_file(at.backup_key_file.clone())?)?;
+        Ok(Archive::open(objects, key).await?)
+    }
+
+    /// Opens an archive, or begins it and says which key to keep.
+    pub async fn open_or_create(
+        self,
+        at: &Location,
+        printer: &Printer,
+    ) -> Result<Archive, Failure> {
+        let (objects, file) =
+            (Objects::from_environment(&at.location)?, self.key_file(at.backup_key_file.clone())?);
+        let inside = std::path::absolute(&at.location).unwrap_or_default();
+        if std::path::absolute(&file).is_ok_and(|file| file.starts_with(inside)) {
+            return Err(Failure::usage(
+                "the key file must be outside of the backups that it protects",
+            ));
+        }
+        let key = Archive::key_for(&objects, &file).await?;
+        let (archive, _) = Archive::open_or_create(objects, key.clone()).await?;
+        if archive.ids().await?.is_empty() {
+            printer.note(&key_notice(&file, &key));
+        }
+        Ok(archive)
+    }
+}
+
+/// Tells a user to keep a key.
+pub fn key_notice(file: &std::path::Path, key: &BackupKey) -> String {
+    format!(
+        "The key {} (id {}) encrypts these backups.\nCopy it to a safe place now, such as a password manager. \
+         Without it, nothing can be restored.",
+        file.display(),
+        key.id()
+    )
+}
+
+/// Does work on an archive. Shows how far it is on a terminal, and ends with Ctrl-C.
+pub async fn watch<T, E: Into<Failure>>(
+    printer: &Printer,
+    progress: &Progress,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        done = watch_bytes(printer.is_json(), progress, work) => done.map_err(Into::into),
+        stopped = aborted_by_signal() => stopped.and_then(|()| Err(Failure::other("interrupted"))),
+    }
+}
+
+fn row(id: &str, manifest: Option<&Manifest>) -> Value {
+    let Some(it) = manifest else { return json!({ "id": id, "status": "damaged" }) };
+    json!({
+        "id": id,
+        "status": if it.gap_count == 0 { "complete" } else { "incomplete" },
+        "created_ms": it.created_ms,
+        "revision": it.rows.as_ref().map(|rows| rows.revision),
+        "keys": it.rows.as_ref().map(|rows| rows.key_count),
+        "files": it.blob_count,
+        "logs": it.log_count,
+        "daemons": it.daemon_count,
+        "bytes": it.bytes,
+        "added_bytes": it.added_bytes,
+        "origin": it.origin,
+        "is_scheduled": it.is_scheduled,
+        "gap_count": it.gap_count,
+        "gaps": it.gaps,
+        "left_out": it.left_out,
+    })
+}
+
+/// Prints a new backup, and removes old ones if that was asked for. Fails if the backup has gaps.
+pub async fn finish(
+    archive: &Archive,
+    new: &Manifest,
+    options: &Create,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let keys = new.rows.as_ref().map(|rows| format!("{} keys and rows, ", rows.key_count));
+    let text = format!(
+        "backup {}: {}{} files, {} logs, {} daemons; {}, of which {} are new",
+        new.id,
+        keys.unwrap_or_default(),
+        new.blob_count,
+        new.log_count,
+        new.daemon_count,
+        size(new.bytes),
+        size(new.added_bytes)
+    );
+    printer.result(&row(&new.id, Some(new)), &Text::Lines(text))?;
+    if !new.left_out.is_empty() {
+        printer.progress(&format!("not in backups: {}", new.left_out.join("; ")));
+    }
+    if let Some(keep) = options.keep {
+        let (removed, pruned) =
+            watch(printer, &Progress::default(), archive.keep(new, keep.get())).await?;
+        printer.progress(&removal(removed.len(), pruned));
+    }
+    match new.gap_count {
+        0 => Ok(()),
+        count => Err(Failure::other(format!(
+            "the backup is stored, but {count} things could not be read:\n  {}",
+            new.gaps.join("\n  ")
+        ))),
+    }
+}
+
+fn removal(count: usize, pruned: Pruned) -> String {
+    match pruned {
+        Pruned::Freed(bytes) => format!("removed {count} backups, and freed {}", size(bytes)),
+        Pruned::Busy => format!(
+            "removed {count} backups. Another process uses the archive; the next removal frees the space"
+        ),
+    }
+}
+
+/// Runs a command that needs only the archive.
+pub async fn run(
+    program: Program,
+    command: &ArchiveCommand,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let progress = Progress::default();
+    match command {
+        ArchiveCommand::Ls(at) => {
+            let all = program.open(at).await?.list().await?;
+            printer.table(&all.iter().map(|(id, it)| row(id, it.as_ref())).collect(), COLUMNS)
+        }
+        ArchiveCommand::Verify { at, repair } => {
+            let archive = program.open(at).await?;
+            let verified = match repair {
+                true => watch(printer, &progress, archive.repair(&progress)).await?,
+                false => watch(printer, &progress, archive.verify(&progress)).await?,
+            };
+            report(program, &verified, *repair, printer)
+        }
+        ArchiveCommand::Rm { at, ids } => {
+            let archive = program.open(at).await?;
+            archive.remove(ids).await?;
+            let pruned = watch(printer, &progress, archive.prune()).await;
+            let pruned = pruned.inspect_err(|_| {
+                ids.iter().for_each(|id| printer.note(&format!("{id} is removed")));
+            })?;
+            let freed = if let Pruned::Freed(bytes) = pruned { Some(bytes) } else { None };
+            printer.result(
+                &json!({ "removed": ids, "freed_bytes": freed }),
+                &Text::Lines(removal(ids.len(), pruned)),
+            )
+        }
+    }
+}
+
+fn report(
+    program: Program,
+    verified: &Verified,
+    is_repaired: bool,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let Verified { backups, damage, bytes } = verified;
+    let state = |is_intact| if is_intact { "intact" } else { "cannot be restored" };
+    let files = damage.iter().map(|it| format!("{}: {}", it.problem, it.file));
+    let mut lines: Vec<_> =
+        files.chain(backups.iter().map(|(id, it)| format!("{id}: {}", state(*it)))).collect();
+    lines.push(format!("read {}", size(*bytes)));
+    let listed: Vec<_> =
+        backups.iter().map(|(id, it)| json!({ "id": id, "is_intact": it })).collect();
+    printer.result(
+        &json!({ "backups": listed, "damage": damage, "bytes": bytes }),
+        &Text::lines(&lines),
+    )?;
+    let (lost, name) = (backups.iter().filter(|(_, is_intact)| !is_intact).count(), program.name);
+    match (lost, damage.len()) {
+        (0, 0) if backups.is_empty() => Err(Failure::not_found("there is no backup")),
+        (0, 0) => Ok(()),
+        (0, count) if is_repaired => {
+            printer.note(&format!("{count} files are repaired"));
+            Ok(())
+        }
+        (_, _) if is_repaired || damage.is_empty() => Err(Failure::other(format!(
+            "{lost} backups lack data. Create a new backup, and remove those that are still damaged then"
+        ))),
+        (_, count) => Err(Failure::other(format!(
+            "{count} files are damaged or missing, and {lost} backups cannot be restored. Run `{name} backup verify` \
+             with --repair, and create a new backup"
+        ))),
+    }
+}
+
+/// Restores a log, or the files with a name.
+pub async fn restore(
+    restore: &Restore,
+    (logs, blobs): (&Logs, &Blobs),
+    options: &RestoreOnly,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let (RestoreOnly { only: (kind, name), new_name, dry_run, .. }, id) =
+        (options, &restore.manifest.id);
+    let verb = if *dry_run { "would restore" } else { "restored" };
+    let (value, text) = match (&**kind, new_name) {
+        ("log", _) => {
+            let new = new_name.as_ref().unwrap_or(name);
+            let (first, next) =
+                watch(printer, &restore.progress, restore.log(logs, name, new, *dry_run)).await?;
+            let text = format!(
+                "{verb} the log {new} from the backup {id}, with the events from {first} until before {next}"
+            );
+            (json!({ "backup": id, "log": new, "first": first, "next": next }), text)
+        }
+        (_, Some(_)) => return Err(Failure::usage("--as is only for logs")),
+        ("file", None) => {
+            let is_wanted = |known: &str| known == name;
+            let count =
+                watch(printer, &restore.progress, restore.blobs(blobs, &is_wanted, *dry_run))
+                    .await?;
+            if count == 0 {
+                return Err(Failure::not_found(format!(
+                    "the backup {id} has no file with the name {name:?}"
+                )));
+            }
+            (
+                json!({ "backup": id, "files": count }),
+                format!("{verb} {count} files from the backup {id}"),
+            )
+        }
+        _ => {
+            return Err(Failure::usage(format!(
+                "cannot restore {kind:?}; write --only log:NAME or file:NAME"
+            )));
+        }
+    };
+    printer.result(&value, &Text::Lines(text))
+}

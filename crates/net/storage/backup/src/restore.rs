@@ -1,0 +1,281 @@
+//! Puts the blobs and logs of a backup into a mesh.
+//!
+//! Invariant: each step can be repeated, so an interrupted restore continues.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::stream::iter;
+use futures_util::{StreamExt, TryStreamExt};
+use net_blobs::{BlobError, BlobHash, Blobs, KeepOptions, children_of};
+use net_redex::{Entry, Log, Logs, LogsError, Settings};
+use net_types::Progress;
+use tokio::sync::Semaphore;
+
+use crate::index::Index;
+use crate::limits::{PARALLEL_BLOBS, PARALLEL_LOGS, PARALLEL_PIECES};
+use crate::lock::Lock;
+use crate::manifest::{SavedBlob, SavedLog, decode};
+use crate::reach::Reach;
+use crate::records::split_records;
+use crate::{Archive, BackupError, Manifest, RecordReader, Result};
+
+/// Bytes and events of one append, unless a single entry has more.
+const APPEND: (usize, u64) = (1 << 20, 16_384);
+
+/// A backup that is open for reading. Its chunks stay meanwhile.
+pub struct Restore {
+    /// The backup.
+    pub manifest: Manifest,
+    /// Counts the bytes that were restored.
+    pub progress: Arc<Progress>,
+    index: Arc<Index>,
+    pieces: Semaphore,
+    lock: Option<Lock>,
+}
+
+impl Restore {
+    /// Opens a backup by its id, or the newest one.
+    pub async fn open(archive: &Archive, id: Option<&str>) -> Result<Self> {
+        let lock = archive.lock_to_read().await;
+        let manifest = archive.find(id).await?;
+        let (index, pieces) =
+            (Arc::new(Index::load(archive).await?), Semaphore::new(PARALLEL_PIECES));
+        Ok(Self { manifest, progress: Arc::default(), index, pieces, lock })
+    }
+
+    /// Lets old backups be removed again at once.
+    pub async fn close(self) {
+        if let Some(lock) = self.lock {
+            lock.release().await;
+        }
+    }
+
+    /// Fails if the archive lacks a chunk of the backup. Returns the bytes of its chunks. Reads no data.
+    pub(crate) async fn check(&self) -> Result<u64> {
+        let none = HashSet::new();
+        let reach = Reach::new(&self.index, &none);
+        if !reach.is_whole(&self.manifest).await? {
+            return Err(BackupError::Damaged(format!(
+                "parts of the backup {} are missing",
+                self.manifest.id
+            )));
+        }
+        let first = reach.needed().into_iter().filter_map(|hash| self.index.addresses(&hash).pop());
+        Ok(first.map(|address| u64::from(self.index.slot(address).len)).sum())
+    }
+
+    /// The records of the rows; none for the backup of a mesh.
+    pub fn rows(&self) -> RecordReader {
+        let rows = self.manifest.rows.as_ref().map(|rows| rows.records);
+        RecordReader::new(self.index.clone(), &rows.unwrap_or_default())
+    }
+
+    fn advance(&self, bytes: u64) {
+        self.progress.done.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Stores one piece. Returns its children.
+    async fn piece(&self, blobs: &Blobs, hash: BlobHash) -> Result<Vec<BlobHash>> {
+        let _turn = self.pieces.acquire().await;
+        let (bytes, is_node) =
+            (self.index.read(&hash).await?, self.index.kind(&hash) == Some(true));
+        blobs.put_piece(bytes.clone(), is_node).await?;
+        let children = Some(bytes).filter(|_| is_node).and_then(children_of);
+        Ok(children.into_iter().flatten().map(|part| part.hash).collect())
+    }
+
+    async fn store(&self, blobs: &Blobs, hash: BlobHash, names: &[KeepOptions]) -> Result<()> {
+        let (mut level, mut seen) = (vec![hash], HashSet::new());
+        // A single piece is stored as quickly as it is asked for.
+        if self.index.kind(&hash) == Some(true) && blobs.has_piece(hash).await? {
+            level.clear();
+        }
+        while !level.is_empty() {
+            let pieces = iter(level).map(|piece| self.piece(blobs, piece));
+            level = pieces.buffer_unordered(PARALLEL_PIECES).try_concat().await?;
+            level.retain(|piece| seen.insert(*piece));
+        }
+        for options in names {
+            blobs.keep_eventually(hash, options).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores a blob of the backup, and keeps it by a name. Run it within [`Blobs::uploading`].
+    pub async fn blob(&self, blobs: &Blobs, hash: BlobHash, name: &str) -> Result<()> {
+        self.store(&blobs.for_system(), hash, &[KeepOptions::named(name)]).await
+    }
+
+    async fn saved_blob(&self, blobs: &Blobs, blob: SavedBlob) -> Result<()> {
+        let names: Vec<_> =
+            blob.names.into_iter().map(|(name, replicas)| KeepOptions { name, replicas }).collect();
+        // A system's name would get three copies at least.
+        let blobs = if names.iter().all(|it| matches!(it.replicas, 1 | 2)) {
+            blobs.clone()
+        } else {
+            blobs.for_system()
+        };
+        match self.store(&blobs.for_team(blob.team.as_deref()), blob.hash, &names).await {
+            // One disk has all data now, and a team's share of it may be too small.
+            Err(BackupError::Blobs(BlobError::ShareFull { .. })) => {
+                self.store(&blobs, blob.hash, &names).await?;
+            }
+            stored => stored?,
+        }
+        self.advance(blob.bytes);
+        Ok(())
+    }
+
+    /// Restores the blobs, each with those of its names that `is_wanted`. Returns their number.
+    pub async fn blobs(
+        &self,
+        blobs: &Blobs,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        is_dry: bool,
+    ) -> Result<u64> {
+        let (mut list, mut count) =
+            (RecordReader::new(self.index.clone(), &self.manifest.blobs), 0);
+        while let Some(records) = list.next().await? {
+            let mut saved =
+                records.iter().map(|record| decode(record)).collect::<Result<Vec<SavedBlob>>>()?;
+            saved.iter_mut().for_each(|blob| blob.names.retain(|name, _| is_wanted(name)));
+            saved.retain(|blob| !blob.names.is_empty());
+            count += saved.len() as u64;
+            if !is_dry && !saved.is_empty() {
+                let stored = iter(saved).map(|blob| self.saved_blob(blobs, blob));
+                blobs
+                    .uploading(stored.buffer_unordered(PARALLEL_BLOBS).try_collect::<()>())
+                    .await?;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn saved_logs(&self) -> Result<Vec<SavedLog>> {
+        RecordReader::new(self.index.clone(), &self.manifest.logs).all().await
+    }
+
+    /// Appends the entries that a log lacks. Fails if it has other events than the backup.
+    async fn fill(&self, log: &Log, saved: &SavedLog, has_gap: bool) -> Result<()> {
+        let (mut at, mut last) = (log.end().await?, None);
+        let exists = || {
+            let name = log.name();
+            BackupError::Exists(format!(
+                "the log {name} exists and has other events. Pass --as NEW_NAME, or remove it"
+            ))
+        };
+        let mut newest = newest_entry(log, at).await?;
+        if at > saved.end || newest.is_none() && at > 0 && !saved.chunks.is_empty() {
+            return Err(exists());
+        }
+        for chunk in &saved.chunks {
+            if chunk.end >= at {
+                let entries = split_records(self.index.read(&chunk.hash).await?)?
+                    .into_iter()
+                    .map(Entry::decode);
+                let mut entries = entries.collect::<core::result::Result<Vec<_>, _>>()?;
+                if newest.take().is_some_and(|newest| !entries.contains(&newest)) {
+                    return Err(exists());
+                }
+                last = entries.last().cloned();
+                entries.retain(|entry| entry.end() > at.max(saved.first));
+                for batch in batches(&entries) {
+                    at = log.import(at, batch).await?;
+                }
+            }
+            self.advance(chunk.bytes);
+        }
+        if saved.end > 0 && (has_gap || at < saved.end) {
+            match log.import(at, &[Entry::closing(last.as_ref(), saved.end, has_gap)]).await {
+                // An earlier attempt has appended it.
+                Err(LogsError::Storage(_)) if log.end().await? == saved.end && at == saved.end => {}
+                done => drop(done?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores one log into a running mesh, as a new log with the name `new`. Returns its first and its next
+    /// sequence number.
+    pub async fn log(
+        &self,
+        logs: &Logs,
+        name: &str,
+        new: &str,
+        is_dry: bool,
+    ) -> Result<(u64, u64)> {
+        if [name, new].iter().any(|it| it.starts_with("sys/") || it.starts_with("daemon/")) {
+            return Err(BackupError::Invalid(
+                "only a whole restore brings daemons and logs of the mesh back".into(),
+            ));
+        }
+        let saved = self
+            .saved_logs()
+            .await?
+            .into_iter()
+            .find(|log| log.manifest.name.eq_ignore_ascii_case(name));
+        let absent = || {
+            BackupError::NotFound(format!("the backup {} has no log {name:?}", self.manifest.id))
+        };
+        let saved = saved.ok_or_else(absent)?;
+        if !is_dry {
+            self.progress
+                .total
+                .store(saved.chunks.iter().map(|it| it.bytes).sum(), Ordering::Relaxed);
+            let old = &saved.manifest;
+            let replicas = if old.wanted == 0 { old.settings.replicas } else { 0 };
+            let log =
+                logs.open_or_create(new, Settings { replicas, ..old.settings.clone() }).await?;
+            self.fill(&log, &saved, false).await?;
+        }
+        Ok((saved.first, saved.end))
+    }
+
+    /// Restores all blobs and logs on the first node of a new mesh, before it runs daemons.
+    pub(crate) async fn all(&self, logs: &Logs, blobs: &Blobs) -> Result<()> {
+        self.progress.total.store(self.manifest.bytes, Ordering::Relaxed);
+        self.advance(self.manifest.rows.as_ref().map_or(0, |rows| rows.records.bytes));
+        let restore = |saved: SavedLog| async move {
+            self.fill(&logs.recreate(&saved.manifest).await?, &saved, true).await
+        };
+        iter(self.saved_logs().await?)
+            .map(restore)
+            .buffer_unordered(PARALLEL_LOGS)
+            .try_collect::<()>()
+            .await?;
+        self.blobs(blobs, &|_| true, false).await?;
+        for (prefix, policy) in &self.manifest.policies {
+            blobs.set_policy_eventually(prefix, policy.clone()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The entry with the event before `end`, if the log keeps it.
+async fn newest_entry(log: &Log, end: u64) -> Result<Option<Entry>> {
+    let mut entries = log.entries(end.saturating_sub(1), end);
+    while let Some(mut entries) = entries.next().await? {
+        if let Some(entry) = entries.pop() {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
+}
+
+/// Divides entries among appends.
+fn batches(mut entries: &[Entry]) -> Vec<&[Entry]> {
+    let mut batches = Vec::new();
+    while !entries.is_empty() {
+        let (mut bytes, mut events) = (0, 0);
+        let fits = |entry: &&Entry| {
+            (bytes, events) = (bytes + entry.bytes().len(), events + entry.end() - entry.first());
+            bytes <= APPEND.0 && events <= APPEND.1
+        };
+        let (batch, rest) = entries.split_at(entries.iter().take_while(fits).count().max(1));
+        batches.push(batch);
+        entries = rest;
+    }
+    batches
+}

@@ -1,0 +1,254 @@
+//! Moves blobs to the cold tier and back, as the policies say, and deletes the uploads that no record names.
+//!
+//! Invariant: an upload is recorded within [`UPLOAD_MS`], and deleted only after twice that time, while all
+//! nodes answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::stream::iter;
+use futures_util::{StreamExt, TryStreamExt};
+use net_node::{NodeId, sort_by_rank};
+use net_reconcile::Task;
+use net_types::lock;
+use tokio::time::Instant;
+
+use super::{Cold, ColdPlace, PROBE};
+use crate::limits::MAX_PIECE_BYTES;
+use crate::peers::Peers;
+use crate::policy::{Policies, Tier};
+use crate::protocol::{BlobResult, NodeResults, PAGE};
+use crate::record::Record;
+use crate::store::unix_ms;
+use crate::{BlobError, BlobHash};
+
+/// Time between two looks at the policies and the servers.
+const LOOK: Duration = Duration::from_secs(10);
+/// The pause after a pass over the records, for each of them.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
+/// Time between two searches for uploads that no record names.
+const COLLECTION: Duration = Duration::from_secs(6 * 3_600);
+/// Time for the upload of one blob.
+const UPLOAD_MS: u64 = 24 * 3_600 * 1_000;
+/// Pieces that are uploaded at once.
+const PARALLEL: usize = 4;
+
+pub(crate) struct Cooler {
+    peers: Arc<Peers>,
+    /// The digest of the policies of the last pass, and when the next pass is due.
+    pass: (u64, Instant),
+    collected: Option<Instant>,
+    /// Why the last pass could not move a blob.
+    failure: Option<String>,
+}
+
+impl Task for Cooler {
+    async fn reconcile(&mut self) -> Duration {
+        let (peers, policies) = (self.peers.clone(), self.peers.store.policies());
+        let mut fault = None;
+        for place in policies.live_cold_places() {
+            let read = async {
+                peers
+                    .server(place)
+                    .await?
+                    .get(&format!("{}/{PROBE}", place.space), 0..1)
+                    .await
+                    .map_err(BlobError::from)
+            };
+            fault = fault.or(match read.await {
+                Ok(Some(_)) => None,
+                Ok(None) => Some(format!("{} lacks the folder {}", place.location, place.space)),
+                Err(error) => Some(error.to_string()),
+            });
+        }
+        let is_usable = fault.is_none();
+        *lock(&peers.store.cold_fault) = fault.or(self.failure.clone());
+        if policies.cold_places().next().is_none() || !is_usable || !peers.agrees_on_policies() {
+            return LOOK;
+        }
+        if self.pass.0 != policies.digest() || self.pass.1 <= Instant::now() {
+            self.failure = None;
+            let count = self.run_pass(&policies).await.unwrap_or_default();
+            self.pass = (policies.digest(), Instant::now() + PAUSE_PER_RECORD * count);
+        }
+        if self.collected.is_none_or(|at| at.elapsed() > COLLECTION)
+            && peers.nodes().iter().all(|it| *it >= peers.own())
+        {
+            self.collected = Some(Instant::now());
+            for place in policies.cold_places() {
+                if let Err(error) =
+                    peers.collect_cold(place, unix_ms().saturating_sub(2 * UPLOAD_MS)).await
+                {
+                    tracing::info!(target: "net::blobs", %error, "unused cold blobs stay");
+                }
+            }
+        }
+        LOOK
+    }
+}
+
+/// The place of a blob now, and whether its time has come.
+fn place_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
+    match policies.of(record)? {
+        (Tier::Cold(place), due_ms) => Some((place, due_ms <= unix_ms())),
+        (Tier::Shards(_), _) => None,
+    }
+}
+
+impl Cooler {
+    pub(crate) fn new(peers: Arc<Peers>) -> Self {
+        Self { peers, pass: (0, Instant::now()), collected: None, failure: None }
+    }
+
+    /// Looks at all records. Returns their number.
+    pub(crate) async fn run_pass(&mut self, policies: &Policies) -> BlobResult<u32> {
+        let (peers, mut after, mut count) = (self.peers.clone(), None, 0_u32);
+        while self.failure.is_none() && *peers.store.policies() == *policies {
+            let page = peers.store.run(move |store| store.records(after)).await?;
+            let Some(last) = page.last() else { break };
+            (after, count) = (Some(last.hash), count.saturating_add(page.len() as u32));
+            for record in page.into_iter().filter(|it| it.is_copy() && it.shard.is_none()) {
+                match peers.settle_tier(policies, record).await {
+                    // The repair and the verdict take care of a damaged blob.
+                    Ok(()) | Err(BlobError::Incomplete(_) | BlobError::NotFound(_)) => {}
+                    Err(error) => {
+                        self.failure = Some(error.to_string());
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(count)
+    }
+}
+
+impl Peers {
+    async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
+        let (subject, place) = (format!("blob {}", record.hash), place_of(policies, &record));
+        let (what, reason, place) = match (&record.cold, place) {
+            (None, Some((place, true))) => ("store blob cold", "a policy asks for it", Some(place)),
+            (None, _) => return Ok(()),
+            (Some(cold), Some((place, _))) if cold.place == place => return Ok(()),
+            // Only the credentials have changed.
+            (Some(cold), Some((place, _)))
+                if (&cold.place.location, &cold.place.space) == (&place.location, &place.space) =>
+            {
+                let cold = Cold { place, ..cold.clone() };
+                return self.store.run(move |store| store.set_cold(&record, cold)).await;
+            }
+            (Some(_), _) => ("fetch cold blob", "no policy keeps it there", None),
+        };
+        let others = match &place {
+            Some(place) => match self.uploads_of(record.hash, place).await? {
+                (uploads, is_first) if is_first || !uploads.is_empty() => uploads,
+                _ => return Ok(()),
+            },
+            None => Vec::new(),
+        };
+        let Some(begun) = self.reconciler.begin(what, &subject, reason) else { return Ok(()) };
+        let done = match place {
+            Some(place) => self.cool(record, place, others).await,
+            None => self.complete(&Record { cold: None, team: None, ..record }, &0.into()).await,
+        };
+        begun.end(done.as_ref().copied().map_err(ToString::to_string));
+        done
+    }
+
+    /// The uploads of a blob that other holders have, and whether this node is to make one.
+    async fn uploads_of(&self, blob: BlobHash, place: &ColdPlace) -> BlobResult<(Vec<Cold>, bool)> {
+        let known: NodeResults<Vec<Option<Record>>> = self.ask_present("known", &vec![blob]).await;
+        let known =
+            known.into_iter().filter_map(|(node, it)| Some((NodeId(node), it.ok()?.pop()??)));
+        let holders: BTreeMap<NodeId, Record> =
+            known.filter(|(_, it)| it.is_copy() && it.shard.is_none()).collect();
+        let mut nodes: Vec<NodeId> = holders.keys().copied().collect();
+        sort_by_rank(&mut nodes, &blob.0);
+        let uploads =
+            holders.into_values().filter_map(|it| it.cold).filter(|it| it.place == *place);
+        Ok((uploads.collect(), nodes.first() == Some(&self.own())))
+    }
+
+    /// Gives up this node's data of a blob, for one of the `uploads` or a new one.
+    async fn cool(
+        &self,
+        record: Record,
+        place: ColdPlace,
+        mut uploads: Vec<Cold>,
+    ) -> BlobResult<()> {
+        let cold = match uploads.pop() {
+            Some(cold) if self.is_on_server(&record, &cold).await? => cold,
+            _ => self.upload(&record, Cold::new(place)).await?,
+        };
+        self.store.run(move |store| store.set_cold(&record, cold)).await?;
+        self.store.moves.has_remnants.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes each piece, and reads it back.
+    async fn upload(&self, record: &Record, cold: Cold) -> BlobResult<Cold> {
+        let (server, blob, own) = (self.server(&cold.place).await?, record.hash, record.clone());
+        let pieces = self.store.run(move |store| store.data_pieces(&own)).await?;
+        let (server, upload) = (&server, &cold);
+        let write = |piece: BlobHash| async move {
+            let (name, key) = (format!("{}/{piece}", upload.folder(blob)), upload.clone());
+            let sealed = self
+                .store
+                .run(move |store| Ok(store.get(&piece)?.map(|it| key.seal(piece, &it.bytes))));
+            let sealed = sealed.await?.ok_or(BlobError::Incomplete(blob))?;
+            server.put(&name, sealed.clone()).await?;
+            match server.get(&name, 0..2 * MAX_PIECE_BYTES as u64).await? {
+                Some(read) if read == sealed => Ok(()),
+                _ => Err(BlobError::Storage(format!("{server} does not return what was written"))),
+            }
+        };
+        iter(pieces).map(write).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+        let late =
+            || BlobError::Storage(format!("the upload of the blob {blob} takes more than a day"));
+        Some(cold).filter(|cold| unix_ms().abs_diff(cold.created_ms) < UPLOAD_MS).ok_or_else(late)
+    }
+
+    /// Deletes the uploads from before a time that no record names.
+    pub(crate) async fn collect_cold(&self, place: &ColdPlace, before_ms: u64) -> BlobResult<()> {
+        let server = self.server(place).await?;
+        let mut uploads = BTreeMap::<(BlobHash, String), Vec<String>>::new();
+        for object in server.list(&place.space).await? {
+            let Some((folder, _)) = object.name.rsplit_once('/') else { continue };
+            let mut parts = folder.rsplit('/').next().unwrap_or_default().split('-');
+            if let (Some(Ok(blob)), Some(Ok(created_ms))) =
+                (parts.next().map(str::parse), parts.next().map(str::parse::<u64>))
+                && created_ms < before_ms
+            {
+                uploads.entry((blob, folder.to_owned())).or_default().push(object.name);
+            }
+        }
+        for page in uploads.iter().collect::<Vec<_>>().chunks(PAGE) {
+            let blobs: Vec<BlobHash> = page.iter().map(|((blob, _), _)| *blob).collect();
+            let known: NodeResults<Vec<Option<Record>>> = self.ask_all("known", &blobs).await;
+            let known =
+                known.into_iter().map(|(_, records)| records).collect::<BlobResult<Vec<_>>>()?;
+            if let Some(node) = self.absent().first() {
+                return Err(crate::roster::absence(*node));
+            }
+            let kept = known.into_iter().flatten().flatten().filter(|record| record.wanted() > 0);
+            let used: BTreeSet<String> =
+                kept.filter_map(|it| Some(it.cold?.folder(it.hash))).collect();
+            for ((blob, _), objects) in
+                page.iter().filter(|((_, folder), _)| !used.contains(folder))
+            {
+                let begun = self.reconciler.begin(
+                    "delete cold blob",
+                    &format!("blob {blob}"),
+                    "no node needs it",
+                );
+                let Some(begun) = begun else { return Ok(()) };
+                for name in *objects {
+                    server.delete(name).await?;
+                }
+                begun.end(Ok(()));
+            }
+        }
+        Ok(())
+    }
+}

@@ -200,6 +200,16 @@ const MEASUREMENTS: &[Measurement] = &[
         run: dns::hot_name,
     },
     Measurement {
+        name: "backup-first",
+        about: "the first backup of 2 GB and its restore; s, beside restic",
+        run: objects::backup::first,
+    },
+    Measurement {
+        name: "backup-unchanged",
+        about: "a backup of 100,000 objects after no change; s, beside the first one",
+        run: objects::backup::unchanged,
+    },
+    Measurement {
         name: "s3-million",
         about: "one node with 1,000,000 S3 objects of 1 KiB: disk, CPU and memory at rest, and its start",
         run: objects::million::run,

@@ -3,6 +3,7 @@
 //!
 //! Each object of ours is synced to the disk before the answer; both peers leave that to the system.
 
+pub(crate) mod backup;
 pub(crate) mod million;
 
 use std::io::{BufRead, BufReader, Read};

@@ -11,14 +11,14 @@ use crate::peers::Usage;
 const SETTLING: Duration = Duration::from_secs(20);
 const REST: Duration = Duration::from_secs(60);
 
-fn disk_bytes(path: &Path) -> u64 {
+pub(super) fn disk_bytes(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let below = std::fs::read_dir(path).into_iter().flatten();
     let below: u64 = below.map(|entry| disk_bytes(&entry.unwrap().path())).sum();
     below + path.metadata().map_or(0, |found| found.blocks() * 512)
 }
 
-fn fill(server: &Server, count: usize) {
+pub(super) fn fill(server: &Server, count: usize) {
     let client = |first: usize| {
         let (agent, mut body) = (ureq::Agent::new_with_defaults(), vec![7; TINY]);
         for number in (first..count).step_by(CLIENTS) {

@@ -21,7 +21,7 @@ const COLUMNS: &[Column] = &[
     ("FILES", "files"),
     ("LOGS", "logs"),
     ("DAEMONS", "daemons"),
-    ("BYTES", "bytes"),
+    ("SIZE", "data_bytes"),
     ("ADDED", "added_bytes"),
     ("ORIGIN", "origin"),
     ("SCHEDULED", "is_scheduled"),
@@ -110,7 +110,7 @@ fn row(id: &str, manifest: Option<&Manifest>) -> Value {
         "files": it.blob_count,
         "logs": it.log_count,
         "daemons": it.daemon_count,
-        "bytes": it.bytes,
+        "data_bytes": it.bytes,
         "added_bytes": it.added_bytes,
         "origin": it.origin,
         "is_scheduled": it.is_scheduled,
@@ -129,7 +129,7 @@ pub async fn finish(
 ) -> Result<(), Failure> {
     let keys = new.rows.as_ref().map(|rows| format!("{} keys and rows, ", rows.key_count));
     let text = format!(
-        "backup {}: {}{} files, {} logs, {} daemons; {}, of which {} are new",
+        "backup {}: {}{} files, {} logs, {} daemons; {}; the archive grew by {}",
         new.id,
         keys.unwrap_or_default(),
         new.blob_count,

@@ -135,7 +135,7 @@ fn single_things_come_back_into_the_running_cluster() {
         s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T key
         aspen-cli log create orders; aspen-cli log append orders a; aspen-cli log append orders b; aspen-cli log append orders c
         aspen-cli log trim orders --before 1; aspen-cli blob put key --name report >hash
-        aspen-cli repo create team/app; aspen-cli issue create Bug --repo team/app
+        aspen-cli repo create team/app; aspen-cli repo login --name a; aspen-cli issue create Bug --repo team/app
         git init -q w; git -C w -c user.name=a -c user.email=a@b commit -q --allow-empty -m first
         git -C w push -q http://$HTTP/git/team/app.git HEAD:refs/heads/main
         aspen-cli backup create b

@@ -72,7 +72,7 @@ fn elsewhere(routes: Routes) -> Routes {
             ],
         )
         .elsewhere(
-            "aspen-cli cluster backup",
+            "aspen-cli backup create",
             &[("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot")],
         )
         .elsewhere(

@@ -89,7 +89,8 @@ impl Quarantine {
         forge.site.blobs.get(pack.blob, file).await.map_err(|error| {
             unavailable(format!(
                 "cannot fetch a pack of the repository: {error}. Start the members that are down. If the pack is lost \
-                 for good, run \"aspen-cli repo clear\" and push from a clone"
+                 for good, run \"aspen-cli backup restore LOCATION --only repo:NAME\", or \"aspen-cli repo clear\" and \
+                 push from a clone"
             ))
         })?;
         let call = self.git.call(["index-pack", "--stdin"]).for_packs();

@@ -175,8 +175,8 @@ impl<K, V> Table<K, V> {
         Self { kind: Some(kind), ..self }
     }
 
-    /// Lets users restore single things of a kind, such as a `bucket`, from a backup. The first part of each key
-    /// is the name of such a thing, or an [alias](Self::aliases) in its root.
+    /// Lets users restore single things of a kind, such as a `bucket`, from a backup. The first part of each
+    /// key is the name of such a thing, or an [alias](Self::aliases) in its root.
     #[must_use]
     pub const fn part_of(self, kind: &'static str, role: PartRole) -> Self {
         Self { part_of: Some((kind, role)), ..self }

@@ -1,5 +1,6 @@
-//! The commands that both command-line programs have: `log`, `daemon`, `deck`, `rpc`, `blob`, `transfer` and `backup`,
-//! and those of operators: `operator`, `admin`, `ice` and `audit`. Also how results and errors are printed.
+//! The commands that both command-line programs have: `log`, `daemon`, `deck`, `rpc`, `blob`, `transfer` and
+//! `backup`, and those of operators: `operator`, `admin`, `ice` and `audit`. Also how results and errors are
+//! printed.
 //!
 //! A program connects to the mesh in its own way and hands over a [`Mesh`]. Help texts and errors say
 //! `net-mesh`; another program replaces that by its own name.

@@ -88,8 +88,8 @@ impl Archive {
         freed.map(Pruned::Freed)
     }
 
-    /// Removes all but the newest `count` backups that are like `new`: of its origin, and scheduled or not. Then
-    /// prunes. Returns the ids of the removed backups.
+    /// Removes all but the newest `count` backups that are like `new`: of its origin, and scheduled or not.
+    /// Then prunes. Returns the ids of the removed backups.
     pub async fn keep(&self, new: &Manifest, count: usize) -> Result<(Vec<String>, Pruned)> {
         let all = self.list().await?.into_iter().filter_map(|(_, manifest)| manifest);
         let removed = surplus(all.collect(), new, count);

@@ -1,6 +1,7 @@
 //! A new mesh or cluster from a backup, in the data folder of its first node.
 //!
-//! The folder has the file `restoring` until all data is there, and `restored` afterwards. Both name the backup.
+//! The folder has the file `restoring` until all data is there, and `restored` afterwards. Both name the
+//! backup.
 //!
 //! Invariants: nothing is written before the key has opened the backup; a node never runs on half a restore.
 

@@ -193,7 +193,8 @@ impl Peers {
         (at.elapsed() < KNOWN_TIME && !sources.is_empty()).then_some(sources)
     }
 
-    /// Gets a piece of a blob from the cold tier or from other nodes. With `shard`, the result may be that shard of the piece.
+    /// Gets a piece of a blob from the cold tier or from other nodes. With `shard`, the result may be that
+    /// shard of the piece.
     pub(crate) async fn fetch(
         &self,
         blob: BlobHash,

@@ -8,6 +8,14 @@
 mod folder;
 mod s3;
 
+// Named only to fix their features, as in `net-features`. Crates without an S3 client need not compile them.
+use base64 as _;
+use displaydoc as _;
+use form_urlencoded as _;
+use http as _;
+use httparse as _;
+use sha2_next as _;
+
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;

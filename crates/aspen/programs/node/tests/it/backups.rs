@@ -132,7 +132,7 @@ fn single_things_come_back_into_the_running_cluster() {
     let user = User::start(&folder, "1", &[]);
     user.ok(r#"aspen-cli s3 key create >key; . ./key; head -c 2000000 /dev/urandom >big
         for key in app/a app/b app/c other; do aspen-cli kv set $key old; done; aspen-cli kv set app/big --file big
-        s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T key
+        s3 photos -X PUT; s3 photos/cat -T big; s3 photos2 -X PUT; s3 photos2/dog -T big
         aspen-cli log create orders; aspen-cli log append orders a; aspen-cli log append orders b; aspen-cli log append orders c
         aspen-cli log trim orders --before 1; aspen-cli blob put key --name report >hash
         aspen-cli repo create team/app; aspen-cli repo login --name a; aspen-cli issue create Bug --repo team/app

@@ -128,7 +128,8 @@ impl Door<'_> {
     }
 }
 
-/// Backs up the cluster of a client, whose token must be an administrator's. Another member replaces a lost one.
+/// Backs up the cluster of a client, whose token must be an administrator's. Another member replaces a lost
+/// one.
 pub async fn create(
     client: &Client,
     archive: &Archive,

@@ -74,7 +74,8 @@ record! {
         pub timezone: String [MAX_TEXT_BYTES],
         /// The newest backups that stay; 0 for all.
         pub keep: u64,
-        /// The path of the secret with the server's credentials. Without it, the environment of a node has them.
+        /// The path of the secret with the server's credentials. Without it, the environment of a node has
+        /// them.
         pub credentials: Option<String> [MAX_TEXT_BYTES],
         /// When the next backup is due, Unix milliseconds. The cluster sets this field and those below.
         pub due_ms: u64,
@@ -140,8 +141,8 @@ request! {
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("back up the cluster");
 
-    /// Sets the schedule of a location, after the leader has opened or begun the archive there. The first backup
-    /// is due at once.
+    /// Sets the schedule of a location, after the leader has opened or begun the archive there. The first
+    /// backup is due at once.
     pub struct SetBackupSchedule {
         /// The schedule.
         pub schedule: BackupSchedule,

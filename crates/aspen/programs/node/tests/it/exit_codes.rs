@@ -120,7 +120,6 @@ const COMMANDS: &[(&str, i32)] = &[
     ("cluster release", 0),
     ("backup create NEW", 0),
     ("backup schedule", 0),
-    ("backup restore FOLDER --only keys:a", NOT_FOUND),
     ("proxy start --target 127.0.0.1:1", UNAVAILABLE),
     ("blob put FILE", 0),
     ("blob get HASH", NOT_FOUND),
@@ -298,8 +297,9 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it without end.
-const OFFLINE: [&str; 12] = [
+const OFFLINE: [&str; 13] = [
     "backup ls",
+    "backup restore",
     "backup verify",
     "backup rm",
     "ci check",

@@ -48,9 +48,8 @@ impl Machine {
             (self.secret_file(), SecretLines::new(HEXLOWER.encode(&new_seed())));
         lines.first = Some(format!("{BYTES}{}", HEXLOWER.encode(first.as_bytes())));
         super::create_folder(self.folder())?;
-        // First, so that no crash leaves a mesh without a list of logs.
-        mark_new_mesh(path).map_err(unusable(path))?;
-        write_private(path, &lines.to_string()).map_err(unusable(path))
+        write_private(path, &lines.to_string()).map_err(unusable(path))?;
+        mark_new_mesh(path).map_err(unusable(path))
     }
 
     /// Creates a new mesh secret. Nodes accept the one before as well, until [`Machine::settle_secret`].

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use net_disk::Reserve;
 use net_types::UnixMillis;
 use openraft::{Config, Raft, SnapshotPolicy};
@@ -189,7 +190,16 @@ impl ClusterNode {
     ///
     /// Inside a tokio runtime. The node answers as soon as its services are offered; it joins
     /// nothing on its own: a new one waits for [`ClusterNode::init`] or for a leader.
-    pub async fn start(
+    pub fn start(
+        config: ClusterConfig,
+        transport: Arc<dyn Transport>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // An `async fn` is compiled where it is awaited. Without the box, every caller would compile all of Raft
+        // again, and with its own level of optimisation.
+        Box::pin(Self::open(config, transport))
+    }
+
+    async fn open(
         config: ClusterConfig,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {

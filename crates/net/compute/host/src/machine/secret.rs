@@ -48,8 +48,12 @@ impl Machine {
             (self.secret_file(), SecretLines::new(HEXLOWER.encode(&new_seed())));
         lines.first = Some(format!("{BYTES}{}", HEXLOWER.encode(first.as_bytes())));
         super::create_folder(self.folder())?;
-        write_private(path, &lines.to_string()).map_err(unusable(path))?;
-        mark_new_mesh(path).map_err(unusable(path))
+        // The mark comes first: a restore that continues after a crash keeps the secret that it finds.
+        let (draft, text) = (path.with_extension("draft"), lines.to_string());
+        write_private(&draft, &text)
+            .and_then(|()| mark_new_mesh(&draft))
+            .map_err(unusable(path))?;
+        write_private(path, &text).and_then(|()| fs::remove_file(&draft)).map_err(unusable(path))
     }
 
     /// Creates a new mesh secret. Nodes accept the one before as well, until [`Machine::settle_secret`].

@@ -228,6 +228,9 @@ fn a_member_in_maintenance_hands_over_the_leadership_of_the_cluster() {
         Some(leader?["node_id"].to_string())
     };
     let first = crate::process::until("a leader", leader);
+    crate::process::until("copies on the other members", || {
+        (cli.run(&["cluster", "health", "--without", &first]).code == 0).then_some(())
+    });
     let entered = cli.run(&["admin", "enter-maintenance", "--node", &first]);
     assert_eq!(entered.code, 0, "{}", entered.stderr);
     crate::process::until("another leader", || leader().filter(|next| *next != first));

@@ -6,7 +6,7 @@ use net_daemons::{Daemons, NewDaemon};
 use net_node::NodeId;
 use serde_json::Value;
 
-use crate::program::{Running, answer, run, until};
+use crate::program::{Running, answer, drain_when_allowed, run, until};
 use crate::services::join;
 
 /// A daemon that counts events.
@@ -130,8 +130,7 @@ fn a_drained_node_has_no_daemons() {
         );
         assert!(ran.status.success(), "{ran:?}");
     }
-    let drained = run(folder, &["--node", "1", "admin", "drain", "--drain-for", "30s"]);
-    assert!(drained.status.success(), "{drained:?}");
+    drain_when_allowed(folder, &["--node", "1", "admin", "drain", "--drain-for", "30s"]);
     let empty = answer(folder, &["--node", "1", "node", "status"])["node"].clone();
     let all = answer(folder, &["--node", "0", "daemon", "ls"]);
     let all = all.as_array().unwrap();

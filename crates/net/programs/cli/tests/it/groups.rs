@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Output;
 
 use crate::daemons::{COUNTER, name_of, three};
-use crate::program::{answer, run, until};
+use crate::program::{answer, drain_when_allowed, run, until};
 
 /// Part of scenario 27: each event goes to one replica, also after their number has changed.
 #[test]
@@ -126,7 +126,7 @@ fn a_drain_ends_standbys_and_obeys_a_freeze() {
     let status = ["--node", "0", "daemon", "status", "s"];
     until(folder, &status, |daemon| daemon["standbys"][0].is_string());
     let standby = name_of(folder, &answer(folder, &status)["standbys"][0]).to_string();
-    answer(folder, &["--node", &standby, "admin", "drain"]);
+    drain_when_allowed(folder, &["--node", &standby, "admin", "drain"]);
     done(folder, "ice freeze --reason test --yes");
     until(folder, &["--node", "0", "daemon", "ls"], |_| {
         typed(folder, "daemon start s").status.code() == Some(5)

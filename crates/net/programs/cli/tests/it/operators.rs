@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::daemons::COUNTER;
-use crate::program::{Running, answer, command, run, until};
+use crate::program::{Running, answer, command, drain_when_allowed, run, until};
 
 /// Starts the node of a number, which joins the others and replaces a lost node after a second.
 fn start(folder: &Path, number: usize, others: &[Option<Running>]) -> Running {
@@ -166,7 +166,10 @@ fn replicas_of_a_node_in_maintenance_are_not_replaced_before_the_deadline() {
     let leader = nodes.iter().position(leads).unwrap();
     let other = ((leader + 1) % 4).to_string();
     let node = leader.to_string();
-    let entered = answer(folder, &["--node", &node, "admin", "enter-maintenance", "--for", "20s"]);
+    let entered = drain_when_allowed(
+        folder,
+        &["--node", &node, "admin", "enter-maintenance", "--for", "20s"],
+    );
     assert_eq!(entered["state"], "maintenance");
     let look = ["--node", &other, "log", "status", "orders"];
     let members = |status: &Value| -> Vec<Value> {

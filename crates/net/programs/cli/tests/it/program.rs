@@ -43,6 +43,21 @@ pub(crate) fn until(folder: &Path, args: &[&str], is_right: impl Fn(&Value) -> b
     }
 }
 
+/// Drains a node as soon as the others can do without it: new logs get their copies after a moment.
+#[track_caller]
+pub(crate) fn drain_when_allowed(folder: &Path, args: &[&str]) -> Value {
+    let begun = Instant::now();
+    loop {
+        let output = run(folder, args);
+        if output.status.success() {
+            return serde_json::from_slice(&output.stdout).unwrap();
+        }
+        let is_early = String::from_utf8_lossy(&output.stderr).contains("have caught up");
+        assert!(is_early && begun.elapsed() < Duration::from_secs(60), "{args:?}: {output:?}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 /// Waits until a node calls its mesh healthy: logs get their copies a moment after nodes join.
 #[track_caller]
 pub(crate) fn wait_until_healthy(folder: &Path, options: &[&str]) {

@@ -140,6 +140,7 @@ impl Parts {
         server.registry().start().await.map_err(RunError::Service)?;
         let own_services = server.services(Origin::Process);
         let mut host = host::open(&site, &node, &clients, settings.blob_cache_bytes).await?;
+        let is_empty = identity.is_forming && rebuild.is_none();
         if let Some(rebuild) = rebuild {
             restore::fill(&site, &host, rebuild).await?;
         }
@@ -179,7 +180,7 @@ impl Parts {
             node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
             %http, initialized = node.is_initialized(), "serving"
         );
-        say_what_it_is_in(&node, &folder, identity.is_forming);
+        say_what_it_is_in(&node, &folder, is_empty);
         Ok(Self {
             mesh,
             ports,

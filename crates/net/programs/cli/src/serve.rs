@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::num::NonZeroU16;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use net_backup::real_path;
 use net_blobs::BlobKey;
 use net_commands::stop_signals;
 use net_detect::LocationNames;
@@ -132,13 +133,6 @@ fn stored(paths: &Paths, options: &Start, key: Option<BlobKey>) -> HostOptions {
         secret: Some(paths.secret_file().to_owned()),
         ..HostOptions::default()
     }
-}
-
-/// A path without links, as far as it exists.
-fn real_path(path: &Path) -> PathBuf {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let resolve = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
-    path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone())
 }
 
 /// Dials the peers of the node's last run but those that it is to join: it may be at another port, where they

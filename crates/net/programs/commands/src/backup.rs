@@ -4,8 +4,10 @@ mod args;
 
 use std::path::PathBuf;
 
-use net_backup::{Archive, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Verified};
-use net_blobs::Blobs;
+use net_backup::{
+    Archive, BackupError, BackupKey, Manifest, Objects, Pruned, Restore, Verified, real_path,
+};
+use net_blobs::{BlobHash, Blobs};
 use net_console::{size, watch as watch_bytes};
 use net_redex::Logs;
 use net_types::Progress;
@@ -62,8 +64,7 @@ impl Program {
     ) -> Result<Archive, Failure> {
         let (objects, file) =
             (Objects::from_environment(&at.location)?, self.key_file(at.backup_key_file.clone())?);
-        let inside = std::path::absolute(&at.location).unwrap_or_default();
-        if std::path::absolute(&file).is_ok_and(|file| file.starts_with(inside)) {
+        if real_path(&file).starts_with(real_path(at.location.as_ref())) {
             return Err(Failure::usage(
                 "the key file must be outside of the backups that it protects",
             ));
@@ -142,7 +143,7 @@ pub async fn finish(
     if !new.left_out.is_empty() {
         printer.progress(&format!("not in backups: {}", new.left_out.join("; ")));
     }
-    if let Some(keep) = options.keep {
+    if let Some(keep) = options.keep.filter(|_| new.gap_count == 0) {
         let (removed, pruned) =
             watch(printer, &Progress::default(), archive.keep(new, keep.get())).await?;
         printer.progress(&removal(removed.len(), pruned));
@@ -150,7 +151,7 @@ pub async fn finish(
     match new.gap_count {
         0 => Ok(()),
         count => Err(Failure::other(format!(
-            "the backup is stored, but {count} things could not be read:\n  {}",
+            "the backup is stored, but {count} things could not be read. No older backup is removed.\n  {}",
             new.gaps.join("\n  ")
         ))),
     }
@@ -207,14 +208,20 @@ fn report(
     is_repaired: bool,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let Verified { backups, damage, bytes } = verified;
-    let state = |is_intact| if is_intact { "intact" } else { "cannot be restored" };
+    let Verified { backups, incomplete, damage, bytes } = verified;
+    let state = |id, is_intact| match is_intact {
+        true if incomplete.contains(id) => "intact, but incomplete since it was made",
+        true => "intact",
+        false => "cannot be restored",
+    };
     let files = damage.iter().map(|it| format!("{}: {}", it.problem, it.file));
     let mut lines: Vec<_> =
-        files.chain(backups.iter().map(|(id, it)| format!("{id}: {}", state(*it)))).collect();
+        files.chain(backups.iter().map(|(id, it)| format!("{id}: {}", state(id, *it)))).collect();
     lines.push(format!("read {}", size(*bytes)));
-    let listed: Vec<_> =
-        backups.iter().map(|(id, it)| json!({ "id": id, "is_intact": it })).collect();
+    let listed: Vec<_> = backups
+        .iter()
+        .map(|(id, it)| json!({ "id": id, "is_intact": it, "has_gaps": incomplete.contains(id) }))
+        .collect();
     printer.result(
         &json!({ "backups": listed, "damage": damage, "bytes": bytes }),
         &Text::lines(&lines),
@@ -259,13 +266,14 @@ pub async fn restore(
         }
         (_, Some(_)) => return Err(Failure::usage("--as is only for logs")),
         ("file", None) => {
-            let is_wanted = |known: &str| known == name;
+            let hash = name.parse::<BlobHash>().ok();
+            let is_wanted = |blob, known: &str| known == name || Some(blob) == hash;
             let count =
                 watch(printer, &restore.progress, restore.blobs(blobs, &is_wanted, *dry_run))
                     .await?;
             if count == 0 {
                 return Err(Failure::not_found(format!(
-                    "the backup {id} has no file with the name {name:?}"
+                    "the backup {id} has no file with the name or hash {name:?}"
                 )));
             }
             (

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a backup exists while one of the two copies of its manifest does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
@@ -160,8 +160,21 @@ impl Archive {
     }
 
     /// A backup by its id, or the newest one. A damaged backup is an error: an older one is not taken silently.
+    /// So are backups of several origins without an id: the newest may be that of a test.
     pub async fn find(&self, id: Option<&str>) -> Result<Manifest> {
-        let mut all = self.list().await?.into_iter().rev();
+        let all = self.list().await?;
+        let newest: BTreeMap<_, _> =
+            all.iter().filter_map(|(id, it)| Some((&it.as_ref()?.origin, id))).collect();
+        if id.is_none() && newest.len() > 1 {
+            let lines =
+                newest.iter().map(|(origin, id)| format!("\n  --backup {id} (origin {origin})"));
+            return Err(BackupError::Invalid(format!(
+                "{self} has backups of several clusters or meshes; a restored one counts as new. Choose a \
+                 backup. The newest of each:{}",
+                lines.collect::<String>()
+            )));
+        }
+        let mut all = all.into_iter().rev();
         match (all.find(|(known, _)| id.is_none_or(|id| id == known)), id) {
             (Some((_, Some(manifest))), _) => Ok(manifest),
             (Some((id, None)), _) => {

@@ -39,7 +39,7 @@ pub use create::{Backup, Source};
 pub use error::BackupError;
 pub use key::BackupKey;
 pub use manifest::{Manifest, Rows};
-pub use net_objects::{Objects, VARIABLES, is_s3};
+pub use net_objects::{Objects, VARIABLES, is_s3, real_path};
 pub use prune::Pruned;
 pub use rebuild::Rebuild;
 pub use records::{RecordReader, RecordWriter, Tree};

@@ -30,16 +30,19 @@ pub enum Pruned {
     Busy,
 }
 
-/// The backups beyond `count` in a list that has the oldest first. `new` is the newest, whatever the clocks
-/// said. The newest backup without gaps always stays.
-pub(crate) fn surplus(mut all: Vec<Manifest>, new: &Manifest, count: usize) -> Vec<String> {
-    all.retain(|it| {
+/// The backups before the newest `count` complete ones, in a list that has the oldest first. `new` is the
+/// newest, whatever the clocks said. None if it has gaps: older backups have the data that it lacks.
+pub(crate) fn surplus(all: Vec<Manifest>, new: &Manifest, count: usize) -> Vec<String> {
+    let alike = all.into_iter().rev().filter(|it| {
         it.id != new.id && (&it.origin, it.is_scheduled) == (&new.origin, new.is_scheduled)
     });
-    all.push(new.clone());
-    let complete = all.iter().rposition(|it| it.gap_count == 0);
-    let older = all.into_iter().enumerate().rev().skip(count.max(1));
-    older.filter(|(at, _)| Some(*at) != complete).map(|(_, it)| it.id).collect()
+    let mut kept = 1;
+    let is_kept = |it: &Manifest| {
+        let is_kept = new.gap_count > 0 || kept < count;
+        kept += usize::from(it.gap_count == 0);
+        is_kept
+    };
+    alike.skip_while(is_kept).map(|it| it.id).collect()
 }
 
 /// The copies of chunks that stay: one of each needed chunk.
@@ -88,8 +91,8 @@ impl Archive {
         freed.map(Pruned::Freed)
     }
 
-    /// Removes all but the newest `count` backups that are like `new`: of its origin, and scheduled or not.
-    /// Then prunes. Returns the ids of the removed backups.
+    /// Removes the backups before the newest `count` complete ones that are like `new`: of its origin, and
+    /// scheduled or not. Then prunes. Returns the ids of the removed backups.
     pub async fn keep(&self, new: &Manifest, count: usize) -> Result<(Vec<String>, Pruned)> {
         let all = self.list().await?.into_iter().filter_map(|(_, manifest)| manifest);
         let removed = surplus(all.collect(), new, count);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use net_blobs::Blobs;
 use net_disk::{DiskUsage, private_folder, sync_folder};
 use net_node::{MeshSecret, wall_clock};
-use net_objects::Objects;
+use net_objects::{Objects, is_s3, real_path};
 use net_redex::Logs;
 
 use crate::{Archive, BackupError, BackupKey, Restore, Result};
@@ -71,8 +71,12 @@ impl Rebuild {
         key_file: impl FnOnce() -> Result<PathBuf>,
     ) -> Result<Option<Self>> {
         let is_meant = |known: &str| id.is_none_or(|id| id == known);
+        let place = match is_s3(location) {
+            true => location.trim_end_matches('/').to_owned(),
+            false => real_path(location.as_ref()).display().to_string(),
+        };
         if read_mark(folder, RESTORED)?
-            .is_some_and(|(known, from)| is_meant(&known) && from == location)
+            .is_some_and(|(known, from)| is_meant(&known) && from == place)
         {
             return Ok(None);
         }
@@ -86,9 +90,12 @@ impl Rebuild {
             Archive::open(Objects::from_environment(location)?, BackupKey::load(&key_file()?)?)
                 .await?;
         let restore = Restore::open(&archive, begun.as_deref().or(id)).await?;
-        let (is_resumed, folder, location) =
-            (begun.is_some(), folder.to_owned(), location.to_owned());
-        let rebuild = Self { restore, is_resumed, folder, location };
+        let rebuild = Self {
+            restore,
+            is_resumed: begun.is_some(),
+            folder: folder.to_owned(),
+            location: place,
+        };
         rebuild.check().await.map(|()| Some(rebuild))
     }
 

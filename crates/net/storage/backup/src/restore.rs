@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use crate::index::Index;
 use crate::limits::{PARALLEL_BLOBS, PARALLEL_LOGS, PARALLEL_PIECES};
 use crate::lock::Lock;
-use crate::manifest::{SavedBlob, SavedLog, decode};
+use crate::manifest::{LogChunk, SavedBlob, SavedLog, decode};
 use crate::reach::Reach;
 use crate::records::split_records;
 use crate::{Archive, BackupError, Manifest, RecordReader, Result};
@@ -132,7 +132,7 @@ impl Restore {
     pub async fn blobs(
         &self,
         blobs: &Blobs,
-        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        is_wanted: &(dyn Fn(BlobHash, &str) -> bool + Sync),
         is_dry: bool,
     ) -> Result<u64> {
         let (mut list, mut count) =
@@ -140,7 +140,9 @@ impl Restore {
         while let Some(records) = list.next().await? {
             let mut saved =
                 records.iter().map(|record| decode(record)).collect::<Result<Vec<SavedBlob>>>()?;
-            saved.iter_mut().for_each(|blob| blob.names.retain(|name, _| is_wanted(name)));
+            saved
+                .iter_mut()
+                .for_each(|blob| blob.names.retain(|name, _| is_wanted(blob.hash, name)));
             saved.retain(|blob| !blob.names.is_empty());
             count += saved.len() as u64;
             if !is_dry && !saved.is_empty() {
@@ -157,28 +159,30 @@ impl Restore {
         RecordReader::new(self.index.clone(), &self.manifest.logs).all().await
     }
 
+    async fn entries(&self, chunk: &LogChunk) -> Result<Vec<Entry>> {
+        let records = split_records(self.index.read(&chunk.hash).await?)?;
+        Ok(records.into_iter().map(Entry::decode).collect::<core::result::Result<_, _>>()?)
+    }
+
+    /// The end of a log. Fails unless the backup continues it.
+    async fn end_of(&self, log: &Log, saved: &SavedLog) -> Result<u64> {
+        let at = log.end().await?;
+        let is_continued =
+            match (newest_entry(log, at).await?, saved.chunks.iter().find(|it| it.end >= at)) {
+                _ if at > saved.end => false,
+                (None, _) => at == 0 || saved.chunks.is_empty(),
+                (Some(newest), Some(chunk)) => self.entries(chunk).await?.contains(&newest),
+                (Some(_), None) => true,
+            };
+        is_continued.then_some(at).ok_or_else(|| exists(log, "has other events"))
+    }
+
     /// Appends the entries that a log lacks. Fails if it has other events than the backup.
     async fn fill(&self, log: &Log, saved: &SavedLog, has_gap: bool) -> Result<()> {
-        let (mut at, mut last) = (log.end().await?, None);
-        let exists = || {
-            let name = log.name();
-            BackupError::Exists(format!(
-                "the log {name} exists and has other events. Pass --as NEW_NAME, or remove it"
-            ))
-        };
-        let mut newest = newest_entry(log, at).await?;
-        if at > saved.end || newest.is_none() && at > 0 && !saved.chunks.is_empty() {
-            return Err(exists());
-        }
+        let (mut at, mut last) = (self.end_of(log, saved).await?, None);
         for chunk in &saved.chunks {
             if chunk.end >= at {
-                let entries = split_records(self.index.read(&chunk.hash).await?)?
-                    .into_iter()
-                    .map(Entry::decode);
-                let mut entries = entries.collect::<core::result::Result<Vec<_>, _>>()?;
-                if newest.take().is_some_and(|newest| !entries.contains(&newest)) {
-                    return Err(exists());
-                }
+                let mut entries = self.entries(chunk).await?;
                 last = entries.last().cloned();
                 entries.retain(|entry| entry.end() > at.max(saved.first));
                 for batch in batches(&entries) {
@@ -220,6 +224,16 @@ impl Restore {
             BackupError::NotFound(format!("the backup {} has no log {name:?}", self.manifest.id))
         };
         let saved = saved.ok_or_else(absent)?;
+        match logs.status(new).await {
+            Err(LogsError::NotFound { .. }) => {}
+            status => {
+                let (first, log) = (status?.log.first, logs.open(new).await?);
+                if first > saved.first {
+                    return Err(exists(&log, &format!("has dropped its events before {first}")));
+                }
+                self.end_of(&log, &saved).await?;
+            }
+        }
         if !is_dry {
             self.progress
                 .total
@@ -245,12 +259,19 @@ impl Restore {
             .buffer_unordered(PARALLEL_LOGS)
             .try_collect::<()>()
             .await?;
-        self.blobs(blobs, &|_| true, false).await?;
+        self.blobs(blobs, &|_, _| true, false).await?;
         for (prefix, policy) in &self.manifest.policies {
             blobs.set_policy_eventually(prefix, policy.clone()).await?;
         }
         Ok(())
     }
+}
+
+fn exists(log: &Log, obstacle: &str) -> BackupError {
+    let name = log.name();
+    BackupError::Exists(format!(
+        "the log {name} exists and {obstacle}. Pass --as NEW_NAME, or remove it"
+    ))
 }
 
 /// The entry with the event before `end`, if the log keeps it.

@@ -243,7 +243,7 @@ async fn a_long_list_with_one_more_record_adds_a_few_chunks() {
 }
 
 #[test]
-fn the_newest_complete_backup_and_those_of_others_are_never_surplus() {
+fn only_complete_backups_of_the_same_origin_push_older_ones_out() {
     let backup = |id: &str, origin: &str, gap_count| Manifest {
         id: id.into(),
         origin: origin.into(),
@@ -257,5 +257,8 @@ fn the_newest_complete_backup_and_those_of_others_are_never_surplus() {
         backup("3", "a", 0),
         backup("4", "a", 1),
     ];
-    assert_eq!(crate::prune::surplus(all.clone(), &all[0], 1), ["4", "1"]);
+    let surplus = |new: &Manifest, count| crate::prune::surplus(all.clone(), new, count);
+    assert!(surplus(&all[0], 1).is_empty());
+    assert_eq!(surplus(&backup("new", "a", 0), 1), ["4", "3", "1"]);
+    assert_eq!(surplus(&backup("new", "a", 0), 2), ["1"]);
 }

@@ -32,6 +32,8 @@ pub struct Damage {
 pub struct Verified {
     /// The id of each backup, oldest first, and whether it can be restored.
     pub backups: Vec<(String, bool)>,
+    /// The backups that were made with gaps.
+    pub incomplete: Vec<String>,
     /// The files that are not as they were written.
     pub damage: Vec<Damage>,
     /// Bytes that were read.
@@ -100,6 +102,7 @@ impl Archive {
             // It may have been removed meanwhile.
             if let Some(copies) = copies {
                 verified.damage.extend(copies);
+                verified.incomplete.extend(manifest.filter(|it| it.gap_count > 0).map(|it| it.id));
                 verified.backups.push((id, is_whole));
             }
         }

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use net_disk::sync_folder;
 use walkdir::WalkDir;
@@ -20,6 +20,15 @@ fn failed(what: &str, path: &Path, error: &io::Error) -> ObjectsError {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => ObjectsError::Denied(text),
         _ => ObjectsError::Failed(text),
     }
+}
+
+/// An absolute path without links and `..`, for comparisons. The path need not exist.
+pub fn real_path(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    path.components().fold(PathBuf::new(), |folder, part| match (part, folder.parent()) {
+        (Component::ParentDir, Some(parent)) => parent.to_owned(),
+        _ => folder.join(part).canonicalize().unwrap_or_else(|_| folder.join(part)),
+    })
 }
 
 /// Creates a folder with its parents, durably.
@@ -89,7 +98,7 @@ impl Backend for Folder {
     fn list(&self, folder: &str, limit: usize) -> Result<Vec<Listed>> {
         self.check()?;
         let (top, mut all) = (self.0.join(folder), Vec::new());
-        let entries = WalkDir::new(&top).follow_links(true).into_iter();
+        let entries = WalkDir::new(&top).follow_root_links(folder.is_empty()).into_iter();
         for entry in entries.filter_entry(|entry| entry.file_name() != "lost+found") {
             match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {
                 Ok((found, entry)) if found.is_file() => {
@@ -98,6 +107,13 @@ impl Backend for Folder {
                         name: name.to_string_lossy().into_owned(),
                         bytes: found.len(),
                     });
+                }
+                // Callers delete the files that they list, and a link may lead to any file of the machine.
+                Ok((found, entry)) if found.is_symlink() && entry.path() != self.0 => {
+                    return Err(ObjectsError::Invalid(format!(
+                        "{} is a symbolic link; replace it with the files that it leads to",
+                        entry.path().display()
+                    )));
                 }
                 Ok(_) => {}
                 // Another process has just deleted it.

@@ -24,6 +24,8 @@ use bytes::Bytes;
 use net_types::{Exit, Failure};
 use thiserror::Error;
 
+pub use crate::folder::real_path;
+
 pub use crate::s3::VARIABLES;
 
 /// Why objects cannot be read or written. Each text names the location.
@@ -192,6 +194,22 @@ mod tests {
         objects.delete("x/y/z").await.unwrap();
         objects.delete("x/y/z").await.unwrap();
         assert_eq!(objects.get("x/y/z", 0..9).await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn a_folder_may_be_a_link_and_may_hold_none() {
+        let folder = tempfile::tempdir().unwrap();
+        let [real, link] = ["real", "link"].map(|name| folder.path().join(name));
+        std::fs::create_dir(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        assert_eq!(real_path(&folder.path().join("no/../link/new")), real_path(&real).join("new"));
+        let objects = Objects::from_environment(link.to_str().unwrap()).unwrap();
+        objects.put("x/y", "a".into()).await.unwrap();
+        assert_eq!(objects.list("").await.unwrap().len(), 1);
+        for (name, listed) in [("x/z", "x"), ("z", "z")] {
+            std::os::unix::fs::symlink(folder.path(), real.join(name)).unwrap();
+            assert!(matches!(objects.list(listed).await, Err(ObjectsError::Invalid(_))));
+        }
     }
 
     #[test]

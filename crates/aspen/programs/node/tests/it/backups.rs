@@ -186,6 +186,31 @@ fn single_things_come_back_into_the_running_cluster() {
 }
 
 #[test]
+fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
+    let folder = TempDir::new().unwrap();
+    let user = User::start(&folder, "1", &[]);
+    user.ok("aspen-cli kv set app/a v; echo f | aspen-cli blob put - >hash
+        for event in a b c; do aspen-cli log append l $event; done; aspen-cli backup create b
+        aspen-cli kv set app/a v --ttl 1h; aspen-cli kv set app/session v --ttl 1h; aspen-cli log trim l --before 2");
+    let changes = user.json("backup restore b --only keys:app/ --delete");
+    assert_eq!([&changes["overwritten"], &changes["expiring"], &changes["newer"]], [1, 1, 0]);
+    user.ok("aspen-cli kv get app/session; aspen-cli backup restore b --only file:$(cat hash)");
+    assert_eq!(user.json("backup restore b --only keys:app/")["unchanged"], 1);
+    for flag in ["", "--dry-run"] {
+        assert_eq!(user.run(&format!("aspen-cli backup restore b --only log:l {flag}")).code, 4);
+    }
+    let inside =
+        format!("ln -s {} link; aspen-cli backup schedule link/b", user.node.folder().display());
+    assert!(
+        user.run(&format!("{inside} --cron '0 3 * * *'")).stderr.contains("outside of the data")
+    );
+
+    User::restore(&folder, "2").ok("aspen-cli backup create b");
+    let refused = user.run("aspen-cli backup restore b --only keys:app/");
+    assert_eq!((refused.code, refused.stderr.matches("--backup ").count()), (2, 2));
+}
+
+#[test]
 fn a_schedule_needs_no_token_and_health_reports_its_failure() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);

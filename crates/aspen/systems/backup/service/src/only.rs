@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_api::kv::{KeyValue, ScanKeys};
+use aspen_api::kv::{Item, KeyValue, ScanKeys};
 use aspen_api::limits::MAX_BATCH_OPERATIONS;
 use aspen_api::{Key, KeyRange, KeyValueStore, Prefix, RESERVED_PREFIXES, Request};
 use aspen_client::Client;
@@ -47,7 +47,7 @@ pub struct Changes {
     pub unchanged: u64,
     /// Rows that the backup lacks. They were deleted if the caller said so.
     pub newer: u64,
-    /// Rows with a lease or a time to live, which are not restored.
+    /// Rows with a lease or a time to live, which are neither restored nor deleted.
     pub expiring: u64,
     /// Blobs of unchanged rows that the cluster had lost.
     pub repaired_files: u64,
@@ -77,6 +77,11 @@ fn entry(BackupRow { table, key, value, blobs }: BackupRow) -> Option<(KeyValue,
     Some((RawRow { table, key, value }.entry()?, blobs))
 }
 
+/// The hash of a value that stays; `None` for a value with a lease or a time to live.
+fn lasting(item: &Item) -> Option<blake3::Hash> {
+    (item.lease_id.is_none() && item.expires_at_ms.is_none()).then(|| blake3::hash(&item.value))
+}
+
 /// One restore.
 struct Run<'a> {
     client: &'a Client,
@@ -84,8 +89,8 @@ struct Run<'a> {
     restore: &'a Restore,
     only: Only<'a>,
     changes: Changes,
-    /// The hashes of the values that the cluster has, as far as the backup has not had their keys yet.
-    present: BTreeMap<Key, blake3::Hash>,
+    /// The [`lasting`] values of the cluster, as far as the backup has not had their keys yet.
+    present: BTreeMap<Key, Option<blake3::Hash>>,
 }
 
 impl Run<'_> {
@@ -138,12 +143,12 @@ impl Run<'_> {
                 let page = self.client.scan(scan.clone()).await?;
                 next = scan.next(&page);
                 let rows = page.entries.into_iter().filter(|row| scope.has(row.key.as_bytes()));
-                self.present.extend(rows.map(|row| (row.key, blake3::hash(&row.item.value))));
+                self.present.extend(rows.map(|row| (row.key, lasting(&row.item))));
             }
         }
         if let Some((root, _)) = &scope.root {
             let now = self.client.get(root.key.clone()).await?.item;
-            self.present.extend(now.map(|item| (root.key.clone(), blake3::hash(&item.value))));
+            self.present.extend(now.map(|item| (root.key.clone(), lasting(&item))));
         }
         Ok(())
     }
@@ -176,11 +181,12 @@ impl Run<'_> {
         for (KeyValue { key, item }, blobs) in rows {
             let (now, blobs) =
                 (self.present.remove(&key), blobs.into_iter().map(|it| (it.hash, it.name)));
-            if now == Some(blake3::hash(&item.value)) {
+            let saved = lasting(&item);
+            if saved.is_none() {
+                self.changes.expiring += 1;
+            } else if now == Some(saved) {
                 self.changes.unchanged += 1;
                 kept.extend(blobs);
-            } else if item.lease_id.is_some() || item.expires_at_ms.is_some() {
-                self.changes.expiring += 1;
             } else if may_write {
                 *if now.is_some() {
                     &mut self.changes.overwritten
@@ -233,10 +239,14 @@ impl Run<'_> {
                 return Err(Failure::new(Exit::Exists, why));
             }
             Some(_) => return Ok(self.changes),
-            None => self.changes.newer = self.present.len() as u64,
+            None => {}
         }
-        let newer = std::mem::take(&mut self.present).into_keys().filter(|_| self.only.deletes);
-        self.write(newer.map(|key| RestoredRow { key, value: None }).collect()).await?;
+        let (newer, expiring): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.present).into_iter().partition(|(_, value)| value.is_some());
+        self.changes.newer = newer.len() as u64;
+        self.changes.expiring += expiring.len() as u64;
+        let deleted = newer.into_iter().filter(|_| self.only.deletes);
+        self.write(deleted.map(|(key, _)| RestoredRow { key, value: None }).collect()).await?;
         Ok(self.changes)
     }
 }

@@ -169,7 +169,7 @@ request! {
     number: family::BACKUP, 4;
     reply: BackupSchedules;
     kind: |_| Kind::Read(Consistency::Linearizable);
-    needs: |_| Needs::Admin("list the schedules of backups");
+    needs: |_| Needs::Admin("work with backups");
 
     /// Lets a restored cluster begin its work. Answers whether it was quiet.
     pub struct ReleaseCluster {}

@@ -13,7 +13,7 @@ use aspen_part::Site;
 use aspen_schedules::{Calendar, When};
 use aspen_table::{Column, Table};
 use data_encoding::HEXLOWER;
-use net_backup::{Archive, Backup, BackupKey, Manifest, Objects, is_s3};
+use net_backup::{Archive, Backup, BackupKey, Manifest, Objects, is_s3, real_path};
 use net_redex::Logs;
 use net_types::{Exit, Failure};
 use rand_core::{OsRng, RngCore};
@@ -91,7 +91,7 @@ impl BackupSchedule {
             (self.last_backup, self.last_backup_ms) = (made.id.clone(), Some(made.created_ms));
         }
         self.due_ms = self.next_ms(now_ms);
-        // Further backups with the same gaps would only push older backups out.
+        // Further backups would have the same gaps.
         if made.is_none() {
             let pause_ms = (RETRY_MS.0 << self.failure_count.min(16)).min(RETRY_MS.1);
             self.due_ms = self.due_ms.min(now_ms + pause_ms);
@@ -130,8 +130,8 @@ pub(crate) async fn set(
             "a schedule needs s3://BUCKET/PREFIX, or the absolute path of a folder without --credentials",
         ));
     }
-    if std::path::absolute(&site.folder)
-        .is_ok_and(|own| std::path::Path::new(&schedule.location).starts_with(own))
+    if !is_s3(&schedule.location)
+        && real_path(schedule.location.as_ref()).starts_with(real_path(&site.folder))
     {
         return Err(invalid("the backups must be outside of the data folder"));
     }

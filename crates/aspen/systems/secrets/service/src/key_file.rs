@@ -36,7 +36,7 @@ impl KeyFile {
     /// A file outside of the data folder, whose backups would else have the key beside what it seals.
     pub(crate) fn new(path: &Path, data: &Path) -> Result<Self, String> {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        if real(&path).starts_with(real(data)) {
+        if net_objects::real_path(&path).starts_with(net_objects::real_path(data)) {
             return Err(format!(
                 "{} is inside the data folder. Name a file outside of it, so that no copy of the data \
                  has the key",
@@ -85,18 +85,6 @@ impl KeyFile {
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
-}
-
-/// A path without links, as far as it exists.
-fn real(path: &Path) -> PathBuf {
-    let mut missing = Vec::new();
-    for folder in path.ancestors() {
-        if let Ok(found) = folder.canonicalize() {
-            return missing.iter().rev().fold(found, |path, name| path.join(name));
-        }
-        missing.extend(folder.file_name());
-    }
-    path.to_owned()
 }
 
 fn read(path: &Path) -> Result<Option<SecretKey>, KeyFileError> {

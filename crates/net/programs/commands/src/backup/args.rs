@@ -36,7 +36,7 @@ pub struct RestoreOnly {
     /// What to restore, such as log:orders or file:report.pdf
     #[arg(long, value_name = "KIND:NAME", value_parser = parse_only)]
     pub only: (String, String),
-    /// The backup [default: the newest]
+    /// The backup [default: the newest, if all have one origin]
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
     /// Restore a log under another name

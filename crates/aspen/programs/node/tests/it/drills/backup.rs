@@ -1,5 +1,6 @@
 //! The drill in which all machines are destroyed, and a backup is all that is left.
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::PATIENCE;
@@ -8,15 +9,16 @@ use super::harness::Drill;
 
 /// Backs up while all probes write, and restores on new nodes.
 fn destroy_and_restore(drill: &Drill, archive: &str) {
-    let mut counts = Vec::new();
+    let (mut counts, mut backup) = (Vec::new(), Value::Null);
     drill.while_writing(|| {
         counts = drill.for_each(|writer| writer.acknowledged().len());
         // Hooks and daemons have then answered these rounds.
         assert!(drill.losses(PATIENCE).is_empty());
-        assert_eq!(drill.cluster.admin(&format!("backup create {archive}"))["status"], "complete");
+        backup = drill.cluster.admin(&format!("backup create {archive}"));
     });
+    assert_eq!(backup["status"], "complete");
     drill.writers.iter().zip(counts).for_each(|(writer, count)| writer.keep_rounds(count));
-    drill.cluster.restore(archive);
+    drill.cluster.restore(archive, backup["id"].as_str().unwrap());
     drill.cluster.wait_for_complaint("cluster release");
     drill.cluster.admin("cluster release");
     drill.write_all();

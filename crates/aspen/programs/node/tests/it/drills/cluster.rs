@@ -204,7 +204,7 @@ impl Cluster {
     }
 
     /// Destroys all nodes, and restores a backup on three new ones.
-    pub(super) fn restore(&self, archive: &str) {
+    pub(super) fn restore(&self, archive: &str, id: &str) {
         let old: Vec<u64> = self.running().keys().copied().collect();
         for id in &old {
             self.kill(*id);
@@ -216,7 +216,7 @@ impl Cluster {
             self.data(first).with_extension("seal"),
         )
         .unwrap();
-        self.start_with(first, &["--restore", archive]);
+        self.start_with(first, &["--restore", archive, "--backup", id]);
         self.add_learner(second);
         self.add_learner(third);
         self.admin(&format!("cluster change-membership {first} {second} {third}"));

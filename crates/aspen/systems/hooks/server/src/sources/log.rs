@@ -59,7 +59,8 @@ pub(super) async fn follow(mut feed: Feed, name: &str) -> ApiResult<Infallible> 
             events.push(Event {
                 kind: EventType::LogAppended,
                 origin: Origin::Cluster,
-                position: format!("{id}-{}", entry.seq),
+                // Two restores of one backup give the same numbers to different events.
+                position: format!("{id}-{}-{:x}", entry.seq, entry.time.0),
                 subject: Some(name.as_bytes().to_vec()),
                 time_ms: entry.time.0,
                 data,

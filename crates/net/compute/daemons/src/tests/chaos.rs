@@ -179,7 +179,7 @@ async fn run(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn every_event_is_counted_once_whatever_happens() {
-    for seed in 0..30 {
+    for seed in 0..8 {
         run(seed).await;
     }
 }
@@ -187,7 +187,7 @@ async fn every_event_is_counted_once_whatever_happens() {
 #[tokio::test(start_paused = true)]
 #[ignore = "takes minutes"]
 async fn every_event_is_counted_once_with_many_seeds() {
-    for seed in 1_000..1_200 {
+    for seed in (8..30).chain(1_000..1_200) {
         run(seed).await;
     }
 }

@@ -41,6 +41,7 @@ async fn settle(shared: &Arc<Shared>, daemons: usize) -> BTreeMap<String, Vec<u6
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: .ci/nightly runs it"]
 async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     let shared = Shared::new(11);
     lock(&shared.liars).extend(LIARS);

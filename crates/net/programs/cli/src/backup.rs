@@ -60,14 +60,16 @@ pub(crate) async fn run(
     match command {
         BackupCommand::Create(options) => {
             let archive = PROGRAM.open_or_create(&options.at, printer).await?;
+            let list = mesh.logs().open(net_redex::NAMES_LOG).await?;
             let source = Source {
                 logs: mesh.logs(),
                 blobs: mesh.blobs.clone(),
                 secret: mesh.node.secrets().first,
-                // A restored mesh has another secret.
-                era: mesh.node.secrets().current.derive(b"net-backup-era-v1", b"")[..8]
-                    .iter()
-                    .fold(0, |all, byte| all << 8 | u64::from(*byte)),
+                // A restored mesh begins a new list of logs.
+                era: list
+                    .id()
+                    .bytes()
+                    .fold(0, |all: u64, digit| all.rotate_left(5) ^ u64::from(digit)),
                 rows: None,
                 needed: BTreeSet::new(),
                 left_out: Vec::new(),

@@ -210,7 +210,11 @@ impl Restore {
         new: &str,
         is_dry: bool,
     ) -> Result<(u64, u64)> {
-        if [name, new].iter().any(|it| it.starts_with("sys/") || it.starts_with("daemon/")) {
+        if [name, new]
+            .map(str::to_ascii_lowercase)
+            .iter()
+            .any(|it| it.starts_with("sys/") || it.starts_with("daemon/"))
+        {
             return Err(BackupError::Invalid(
                 "only a whole restore brings daemons and logs of the mesh back".into(),
             ));

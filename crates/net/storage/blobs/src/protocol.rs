@@ -212,6 +212,9 @@ pub struct Usage {
     /// Blobs whose copy on this node is damaged, and not repaired yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub damaged_blobs: u64,
+    /// Whether it cannot use the cold tier, so that its scrub cannot check cold blobs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_cold_fault: bool,
     /// Its scrub.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scrub: ScrubStatus,

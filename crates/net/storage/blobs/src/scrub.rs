@@ -86,8 +86,11 @@ impl Pieces {
     async fn check(&self, record: Record, pass: &mut Pass<Position>) -> BlobResult<bool> {
         let (store, blob) = (&self.0.store, record.hash);
         let is_on_server = match &record.cold {
-            // The node's health reports a server that does not answer.
-            Some(cold) => self.0.is_on_server(&record, cold).await != Ok(false),
+            // A server that does not answer is a fault of the node, and no damage.
+            Some(cold) => self.0.is_on_server(&record, cold).await.unwrap_or_else(|error| {
+                *net_types::lock(&store.cold_fault) = Some(error.to_string());
+                true
+            }),
             None => true,
         };
         let (pieces, mut is_whole) = store.run(move |store| pieces_of(store, &record)).await?;

@@ -405,6 +405,7 @@ impl Store {
             moving_blobs: self.moves.waiting.load(Ordering::Relaxed),
             piece_bytes: self.piece_bytes(),
             cache_bytes,
+            has_cold_fault: lock(&self.cold_fault).is_some(),
             missing_copies,
             is_passing: self.is_passing,
             policies,

@@ -189,7 +189,7 @@ fn single_things_come_back_into_the_running_cluster() {
 fn a_restore_says_only_what_it_does_and_guesses_no_cluster() {
     let folder = TempDir::new().unwrap();
     let user = User::start(&folder, "1", &[]);
-    user.ok("aspen-cli kv set app/a v; echo f | aspen-cli blob put - >hash
+    user.ok("aspen-cli kv set app/a v; echo f >f; aspen-cli blob put f >hash
         for event in a b c; do aspen-cli log append l $event; done; aspen-cli backup create b
         aspen-cli kv set app/a v --ttl 1h; aspen-cli kv set app/session v --ttl 1h; aspen-cli log trim l --before 2");
     let changes = user.json("backup restore b --only keys:app/ --delete");
@@ -250,6 +250,7 @@ fn cold_blobs_leave_the_disk_and_are_in_backups() {
         "aspen-cli blob get {hash} | cmp - f; ! grep -r plain-text far; aspen-cli backup create b"
     ));
     server.node.kill();
+    assert!(user.run("aspen-cli blob scrub --wait").stderr.contains("cannot use the cold tier"));
     until("the fault", || user.health().contains("cannot use the cold tier").then_some(()));
     User::restore(&folder, "2").ok(&format!("aspen-cli blob get {hash} | cmp - f"));
 }

@@ -32,6 +32,8 @@ const DOMAIN: &[u8] = b"aspen-backup-key-v1";
 const LOOK: Duration = Duration::from_secs(10);
 /// The first and the longest pause after a failed backup, in milliseconds.
 const RETRY_MS: (u64, u64) = (30_000, 3_600_000);
+/// Repeats of a backup with gaps, which take two hours. Gaps that last longer are losses, and no outage.
+const GAP_RETRIES: u32 = 8;
 
 /// A schedule as it is stored.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -91,8 +93,7 @@ impl BackupSchedule {
             (self.last_backup, self.last_backup_ms) = (made.id.clone(), Some(made.created_ms));
         }
         self.due_ms = self.next_ms(now_ms);
-        // Further backups would have the same gaps.
-        if made.is_none() {
+        if made.is_none_or(|made| made.gap_count > 0 && self.failure_count < GAP_RETRIES) {
             let pause_ms = (RETRY_MS.0 << self.failure_count.min(16)).min(RETRY_MS.1);
             self.due_ms = self.due_ms.min(now_ms + pause_ms);
         }
@@ -337,6 +338,16 @@ mod tests {
         schedule.note(Some(&Manifest::default()), None, 5 * HOUR);
         assert_eq!((schedule.due_ms, schedule.fault(28 * HOUR)), (27 * HOUR, None));
         assert!(schedule.fault(30 * HOUR).is_some_and(|text| text.contains("3 hours late")));
+    }
+
+    #[test]
+    fn a_backup_with_gaps_is_repeated_for_a_while() {
+        let (mut schedule, mut made) = (nightly(), Manifest::default());
+        made.gap_count = 1;
+        for count in 0..=GAP_RETRIES {
+            schedule.note(Some(&made), Some("a gap".into()), 4 * HOUR);
+            assert_eq!(schedule.due_ms <= 5 * HOUR, count < GAP_RETRIES);
+        }
     }
 
     #[test]

@@ -15,6 +15,11 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
     answer(old, &["log", "append", "orders", "first"]);
     let made = answer(old, &[&["backup", "create", &archive][..], &key].concat());
     assert_eq!([&made["files"], &made["logs"]], [1, 1]);
+    let origin = |folder| {
+        answer(folder, &[&["backup", "create", &archive][..], &key].concat())["origin"].take()
+    };
+    assert!(run(old, &["secret", "rotate"]).status.success());
+    assert_eq!(origin(old), made["origin"]);
     assert_eq!(node.end("-TERM"), Some(0));
 
     let start = [
@@ -28,4 +33,5 @@ fn a_new_machine_gets_the_logs_and_files_of_a_lost_mesh() {
     let shown = |words: &[&str]| String::from_utf8(run(new, words).stdout).unwrap();
     assert!(shown(&["blob", "get", &hash]).contains("a text"));
     assert!(shown(&["log", "tail", "orders", "--from", "0", "--end"]).contains("first"));
+    assert_ne!(origin(new), made["origin"]);
 }

@@ -42,9 +42,14 @@ pub(super) async fn run(
     let ended = scrubs::wait(&begun, ask, |usage: &Usage| usage.scrub, BlobError::Unreachable);
     let usages = watch(printer, progress, ended).await?;
     for (node, usage) in &usages {
-        if let Err(error) = usage {
-            faults.entry(*node).or_insert_with(|| error.clone());
-        }
+        let error = match usage {
+            Err(error) => error.clone(),
+            Ok(usage) if usage.has_cold_fault => {
+                BlobError::Storage("it cannot use the cold tier; its health says why".to_owned())
+            }
+            Ok(_) => continue,
+        };
+        faults.entry(*node).or_insert(error);
     }
     // Shards may be too few although each is sound.
     let may_be_lost = |usage: &Usage| usage.damaged_blobs > 0 || usage.policies != 0;

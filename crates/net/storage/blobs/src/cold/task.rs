@@ -49,17 +49,9 @@ impl Task for Cooler {
         let (peers, policies) = (self.peers.clone(), self.peers.store.policies());
         let mut fault = None;
         for place in policies.live_cold_places() {
-            let read = async {
-                peers
-                    .server(place)
-                    .await?
-                    .get(&format!("{}/{PROBE}", place.space), 0..1)
-                    .await
-                    .map_err(BlobError::from)
-            };
-            fault = fault.or(match read.await {
-                Ok(Some(_)) => None,
-                Ok(None) => Some(format!("{} lacks the folder {}", place.location, place.space)),
+            fault = fault.or(match peers.probe(place).await {
+                Ok(true) => None,
+                Ok(false) => Some(format!("{} lacks the folder {}", place.location, place.space)),
                 Err(error) => Some(error.to_string()),
             });
         }
@@ -71,6 +63,7 @@ impl Task for Cooler {
         if self.pass.0 != policies.digest() || self.pass.1 <= Instant::now() {
             self.failure = None;
             let count = self.run_pass(&policies).await.unwrap_or_default();
+            lock(&peers.store.cold_fault).clone_from(&self.failure);
             self.pass = (policies.digest(), Instant::now() + PAUSE_PER_RECORD * count);
         }
         if self.collected.is_none_or(|at| at.elapsed() > COLLECTION)
@@ -125,6 +118,12 @@ impl Cooler {
 }
 
 impl Peers {
+    /// Whether a server has the folder of a place. Fails if it cannot be used.
+    async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
+        let name = format!("{}/{PROBE}", place.space);
+        Ok(self.server(place).await?.get(&name, 0..1).await?.is_some())
+    }
+
     async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
         let (subject, place) = (format!("blob {}", record.hash), place_of(policies, &record));
         let (what, reason, place) = match (&record.cold, place) {
@@ -138,7 +137,11 @@ impl Peers {
                 let cold = Cold { place, ..cold.clone() };
                 return self.store.run(move |store| store.set_cold(&record, cold)).await;
             }
-            (Some(_), _) => ("fetch cold blob", "no policy keeps it there", None),
+            (Some(cold), _) => {
+                // No policy may name this server any more, and a fetch takes a minute to give up.
+                self.probe(&cold.place).await?;
+                ("fetch cold blob", "no policy keeps it there", None)
+            }
         };
         let others = match &place {
             Some(place) => match self.uploads_of(record.hash, place).await? {

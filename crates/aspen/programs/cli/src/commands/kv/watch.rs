@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use aspen_api::kv::{Change, ChangesResult, Consistency, ReadChanges, ScanKeys};
 use aspen_api::limits::MAX_WATCH_WAIT;
-use aspen_api::{KeyRange, Revision};
+use aspen_api::{ErrorCode, KeyRange, Revision};
 use aspen_client::Client;
 use clap::Args;
 use net_commands::output_closed;
@@ -56,8 +56,9 @@ async fn follow(client: &Client, options: WatchOptions) -> Result<Outcome, Failu
     let mut left = options.count.unwrap_or(u64::MAX);
     while let Some(page) = pages.next().await {
         let page = page.map_err(|error| {
+            let is_compacted = error.code == ErrorCode::Compacted;
             let mut failure = Failure::from(error);
-            if let Some(next) = pages.request() {
+            if let Some(next) = pages.request().filter(|_| !is_compacted) {
                 failure.message += &format!("; continue with --since {}", next.from);
             }
             failure

@@ -194,8 +194,8 @@ impl ClusterNode {
         config: ClusterConfig,
         transport: Arc<dyn Transport>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        // An `async fn` is compiled where it is awaited. Without the box, every caller would compile all of Raft
-        // again, and with its own level of optimisation.
+        // An `async fn` is compiled where it is awaited. Without the box, every caller would compile all of
+        // Raft again, and with its own level of optimisation.
         Box::pin(Self::open(config, transport))
     }
 

@@ -17,8 +17,10 @@ use crate::{LogsError, Manifest, admin};
 /// What there is of a log that this node is to hold.
 enum Old {
     Nothing,
-    /// A folder without a manifest that can be read, or one that names who kept the log.
+    /// A folder without a manifest that can be read, or with events of a log that other nodes kept.
     Aside(Arc<Held>),
+    /// A folder without events, which names who kept the log.
+    Moved(Arc<Held>),
     /// A replica that was taken for one that has lost events, while the log was being created.
     Late(Arc<Held>),
 }
@@ -61,6 +63,7 @@ impl Store {
             Some(Old::Aside(held)) => {
                 self.files.set_aside(held.place(), QuarantineReason::Damaged).map_err(fail)?;
             }
+            Some(Old::Moved(held)) => self.files.remove(held.place()).map_err(fail)?,
             Some(Old::Late(held)) => {
                 if let Held::Running(handle) = &*held {
                     handle.stop().await;
@@ -89,7 +92,11 @@ impl Store {
                 Held::Running(handle) if !is_late && handle.is_new_and_late() => {
                     Some(Old::Late(held))
                 }
-                Held::Moved(known, _) if epoch(known) < epoch(manifest) => Some(Old::Aside(held)),
+                Held::Moved(known, _) if epoch(known) < epoch(manifest) => {
+                    // After a crash the events may still be there.
+                    let has_events = held.place().join("events").exists();
+                    Some(if has_events { Old::Aside(held) } else { Old::Moved(held) })
+                }
                 Held::Moved(..) => {
                     return Err(LogsError::NotFound { name: manifest.name.clone() });
                 }

@@ -107,3 +107,17 @@ async fn a_replica_moves_to_its_readers() {
         assert_eq!(tail.next().await.unwrap().unwrap().data, event);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_returns_to_a_node_is_not_taken_for_damage() {
+    let mesh = start(&[], 2).await;
+    create(&mesh, &["x"], 1).await;
+    let home = holders(&mesh, "x").await.pop_first().unwrap();
+    for (from, to) in [(home, 1 - home), (1 - home, home)] {
+        mesh.logs(0).move_replica("x", NodeId(mesh.id(from)), NodeId(mesh.id(to))).await.unwrap();
+        until("the move", async || holders(&mesh, "x").await == [to].into()).await;
+        until("its end", async || !mesh.folder(from).join("logs/x/events").exists()).await;
+    }
+    assert_eq!(texts(&read(&mesh.log(0, "x").await, Position::Start).await), ["before"]);
+    assert!(!mesh.folder(home).join("damaged").exists());
+}

@@ -530,6 +530,9 @@ request! {
         pub should_expunge: bool,
         /// Only tells what would end.
         pub is_dry_run: bool,
+        /// Expunges them also during a freeze, and although data or a majority may be lost. Without it,
+        /// that is a `CONFLICT`.
+        pub accepts_loss: bool,
     }
     number: family::CLUSTER, 14;
     reply: KeyRevocation;

@@ -108,6 +108,10 @@ impl MemberGuard for Guard {
         })
     }
 
+    fn check<'a>(&'a self, proposal: &'a Proposal) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move { self.member()?.check_sudden(proposal).await })
+    }
+
     fn note<'a>(
         &'a self,
         caller: &'a Caller,

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::protocol::{
-    CONTROL, DaemonInfo, DaemonsError, DaemonsResult, HOSTS, NewDaemon, Order, OrderKind,
+    CONTROL, DaemonInfo, DaemonsError, DaemonsResult, Drain, HOSTS, NewDaemon, Order, OrderKind,
 };
 use crate::{journal, letter};
 
@@ -120,16 +120,26 @@ impl Daemons {
         self.ask((self.gate.node(), "list"), &(), PATIENCE).await
     }
 
+    /// Fails with [`DaemonsError::Needed`] if a node would decline its drain now.
+    pub async fn check_drain(&self, node: NodeId) -> Result<(), DaemonsError> {
+        self.ask::<_, Vec<String>>((node, "drain"), &Drain::Check, PATIENCE).await.map(drop)
+    }
+
     /// Moves all daemons of a node to others, and has it take no more. Returns the names of those that no other
-    /// node took in time.
-    pub async fn drain(&self, node: NodeId, time: Duration) -> Result<Vec<String>, DaemonsError> {
+    /// node took in time. Unless it is forced, the node first checks that the mesh can do without it.
+    pub async fn drain(
+        &self,
+        node: NodeId,
+        time: Duration,
+        is_forced: bool,
+    ) -> Result<Vec<String>, DaemonsError> {
         let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        self.ask((node, "drain"), &Some(time_ms), time + PATIENCE).await
+        self.ask((node, "drain"), &Drain::Begin { time_ms, is_forced }, time + PATIENCE).await
     }
 
     /// Has a node take daemons again.
     pub async fn resume(&self, node: NodeId) -> Result<(), DaemonsError> {
-        self.ask::<_, Vec<String>>((node, "drain"), &None::<u64>, PATIENCE).await.map(drop)
+        self.ask::<_, Vec<String>>((node, "drain"), &Drain::End, PATIENCE).await.map(drop)
     }
 }
 

@@ -68,6 +68,7 @@ pub(crate) struct Parts {
     pub(crate) teams: Option<net_blobs::Teams>,
     pub(crate) reconciler: Reconciler,
     pub(crate) audit: Option<Audit>,
+    pub(crate) objections: Option<net_reconcile::Objections>,
     /// The daemons of this node, once it has begun.
     pub(crate) hosts: OnceLock<Hosts<NodeWorld>>,
 }
@@ -213,6 +214,7 @@ impl NodeWorld {
             teams: options.teams,
             reconciler: options.reconciler,
             audit: options.audit,
+            objections: options.objections,
             hosts: OnceLock::new(),
         }))
     }

@@ -46,6 +46,9 @@ pub enum DaemonsError {
     /// Nodes do not answer, or have no room. It may work a moment later.
     #[error("{0}")]
     Unavailable(String),
+    /// A node declines its drain, and says what would stop or be at risk without it.
+    #[error("the mesh needs the node: {}", .0.join("; "))]
+    Needed(Vec<String>),
 }
 
 impl From<Fault> for DaemonsError {
@@ -64,6 +67,18 @@ impl From<DaemonsError> for Fault {
             error => Self::Final(error.to_string()),
         }
     }
+}
+
+/// A step of the drain of a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Drain {
+    /// Only tell whether it may begin.
+    Check,
+    Begin {
+        time_ms: u64,
+        is_forced: bool,
+    },
+    End,
 }
 
 /// Look after a daemon.
@@ -220,7 +235,7 @@ impl From<DaemonsError> for Failure {
             DaemonsError::NotFound(_) => Exit::NotFound,
             DaemonsError::Exists(_) => Exit::Exists,
             DaemonsError::Denied(_) => Exit::Denied,
-            DaemonsError::Invalid(_) => Exit::Failed,
+            DaemonsError::Invalid(_) | DaemonsError::Needed(_) => Exit::Failed,
             DaemonsError::Unavailable(_) => Exit::NotConnected,
         };
         let help = match error {
@@ -228,7 +243,10 @@ impl From<DaemonsError> for Failure {
             DaemonsError::Exists(_) => {
                 ". Choose another name with --name, or replace its program with: net-mesh daemon update"
             }
-            DaemonsError::Denied(_) | DaemonsError::Invalid(_) | DaemonsError::Unavailable(_) => "",
+            DaemonsError::Denied(_)
+            | DaemonsError::Invalid(_)
+            | DaemonsError::Unavailable(_)
+            | DaemonsError::Needed(_) => "",
         };
         Self::new(exit, format!("{error}{help}"))
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use net_blobs::Blobs;
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, ServeError, Served, Service};
-use net_reconcile::{Reconciler, Running};
+use net_reconcile::{Objections, Reconciler, Running};
 use net_redex::Logs;
 use net_types::lock;
 use serde::Serialize;
@@ -22,8 +22,8 @@ use crate::leave::{drain, remaining, room};
 use crate::node::{Factory, NodeWorld, native};
 use crate::orders::{check_freeze, exists, grant, remove};
 use crate::protocol::{
-    Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Ensure,
-    GROUPS, HOSTS, Order, SEEN, TAKES,
+    Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain,
+    Ensure, GROUPS, HOSTS, Order, SEEN, TAKES,
 };
 use crate::show::{list, show};
 use crate::supervisor::{Seen, Supervisor};
@@ -64,6 +64,8 @@ pub struct HostOptions {
     pub reconciler: Reconciler,
     /// Is told what each node changes about daemons, for an audit.
     pub audit: Option<Audit>,
+    /// Says what would stop or be at risk without the node. While it says anything, a drain must be forced.
+    pub objections: Option<Objections>,
 }
 
 pub use net_redex::Audit;
@@ -225,16 +227,20 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
             remove(&world, caller, &daemon).await
         });
     let served = served.clone();
-    on(service, world, ("drain", of_hosts), move |world, _, time_ms: Option<u64>| {
+    on(service, world, ("drain", of_hosts), move |world, _, request: Drain| {
         let served = served.clone();
         async move {
-            match time_ms {
-                Some(time_ms) => {
+            match request {
+                Drain::Check => check_stop(&world).await.map(|()| Vec::new()),
+                Drain::Begin { time_ms, is_forced } => {
                     check_freeze(&world).await?;
+                    if !is_forced {
+                        check_stop(&world).await?;
+                    }
                     lock(&served).truncate(1);
                     drain(&world, Duration::from_millis(time_ms)).await
                 }
-                None => {
+                Drain::End => {
                     if let Some(hosts) = world.hosts.get() {
                         hosts.close(false);
                     }
@@ -247,6 +253,13 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
             }
         }
     })
+}
+
+/// Refuses to empty a node that could not be stopped afterwards.
+async fn check_stop(world: &NodeWorld) -> DaemonsResult<()> {
+    let Some(objections) = &world.objections else { return Ok(()) };
+    let objections = objections().await;
+    if objections.is_empty() { Ok(()) } else { Err(DaemonsError::Needed(objections)) }
 }
 
 /// Refuses a daemon that cannot run here: another node may be able to run it.

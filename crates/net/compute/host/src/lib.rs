@@ -128,15 +128,24 @@ impl Host {
             mark_new_mesh(secret).map_err(HostError::Mark)?;
         }
         let logs = logs?;
-        let operators = Operators::start(mesh, logs.logs(), &reconciler, folder.join("conditions"));
+        let monitor = Arc::default();
+        let (file, objections) =
+            (folder.join("conditions"), remains::objections(mesh.node_id(), &monitor));
+        let operators = Operators::start(mesh, logs.logs(), &reconciler, file, objections.clone());
         let audit = daemons.audit.unwrap_or_else(|| operators.notes());
         let _ = notes.set(Arc::downgrade(&audit));
         drop(paused);
         let blobs = net_blobs::StorageOptions { reconciler: reconciler.clone(), ..blobs };
         let blobs = BlobStorage::start_with(mesh, &folder.join("blobs"), blobs).await?;
         let cache = daemons.cache.or_else(|| Some(folder.join("modules")));
-        let (audit, reconciled) = (Some(audit), reconciler.clone());
-        let daemons = net_daemons::HostOptions { cache, audit, reconciler: reconciled, ..daemons };
+        let (audit, objections, reconciled) = (Some(audit), Some(objections), reconciler.clone());
+        let daemons = net_daemons::HostOptions {
+            cache,
+            audit,
+            objections,
+            reconciler: reconciled,
+            ..daemons
+        };
         Ok(Self {
             logs,
             blobs,
@@ -148,7 +157,7 @@ impl Host {
             supervisor: Arc::default(),
             questions: None,
             shown: None,
-            monitor: Arc::default(),
+            monitor,
             folder: folder.to_owned(),
         })
     }
@@ -167,8 +176,8 @@ impl Host {
     pub fn run(&mut self, mesh: &MeshNode) -> Result<(), HostError> {
         let daemons = self.run_daemons(mesh, BTreeMap::new())?;
         if let Some(operators) = &mut *lock(&self.operators) {
-            let monitor = (mesh.node_id(), self.monitor.clone());
-            operators.report(remains::of(&self.logs, &daemons, self.remains.take(), monitor));
+            let objections = remains::objections(mesh.node_id(), &self.monitor);
+            operators.report(remains::of(&self.logs, &daemons, self.remains.take(), objections));
         }
         self.running = Some(daemons);
         Ok(())

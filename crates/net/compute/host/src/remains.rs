@@ -7,6 +7,7 @@ use net_daemons::DaemonHost;
 use net_health::Question;
 use net_node::NodeId;
 use net_operators::{RemainingWork, STOPPING};
+use net_reconcile::Objections;
 use net_redex::Storage;
 use tokio::time::{Instant, sleep};
 
@@ -14,19 +15,21 @@ use crate::health::Monitor;
 
 /// Time in which the logs that the node has led have settled with their new leaders, and between two looks.
 const SETTLING: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(500));
+/// Time for a count of all data. It continues afterwards, so that a later request finds its result.
+const COUNT_TIME: Duration = Duration::from_secs(20);
 
 /// Names the daemons of a node and the logs that it leads, beside `others`, for its report.
 pub(crate) fn of(
     logs: &Storage,
     daemons: &Arc<DaemonHost>,
     others: Option<RemainingWork>,
-    (own, monitor): (NodeId, Arc<OnceLock<Monitor>>),
+    objections: Objections,
 ) -> RemainingWork {
     let (logs, daemons) = (logs.undelivered(), Arc::downgrade(daemons));
     let logs = Arc::new(logs);
     Arc::new(move || {
         let (logs, daemons, others) = (logs.clone(), daemons.clone(), others.clone());
-        let monitor = monitor.clone();
+        let objections = objections.clone();
         Box::pin(async move {
             let mut all = logs();
             if let Some(daemons) = daemons.upgrade() {
@@ -36,24 +39,33 @@ pub(crate) fn of(
             if let Some(others) = others {
                 all.extend(others().await);
             }
-            if let Some(monitor) = monitor.get().filter(|_| all.is_empty()) {
-                let objections = objections(monitor, own).await.into_iter();
-                all.extend(objections.map(|why| (STOPPING.to_owned(), why)));
+            if all.is_empty() {
+                all.extend(objections().await.into_iter().map(|why| (STOPPING.to_owned(), why)));
             }
             all
         })
     })
 }
 
-/// What would stop or be at risk without a node.
-async fn objections(monitor: &Monitor, node: NodeId) -> Vec<String> {
-    let (question, begun) =
-        (Question { without: vec![node.0], is_for_good: false }, Instant::now());
-    loop {
-        let verdict = monitor.verdict(&question).await;
-        if verdict.faults.is_empty() || !verdict.is_counting && begun.elapsed() > SETTLING.0 {
-            return verdict.lines();
-        }
-        sleep(SETTLING.1).await;
-    }
+/// What would stop or be at risk without a node. It guards the node's drain and maintenance.
+pub(crate) fn objections(node: NodeId, monitor: &Arc<OnceLock<Monitor>>) -> Objections {
+    let monitor = Arc::downgrade(monitor);
+    Arc::new(move || {
+        let monitor = monitor.upgrade().and_then(|monitor| monitor.get().cloned());
+        Box::pin(async move {
+            let Some(monitor) = monitor else {
+                return vec!["cannot tell what depends on the node: it starts or stops".to_owned()];
+            };
+            let (question, begun) =
+                (Question { without: vec![node.0], is_for_good: false }, Instant::now());
+            loop {
+                let verdict = monitor.verdict(&question).await;
+                let patience = if verdict.is_counting { COUNT_TIME } else { SETTLING.0 };
+                if verdict.faults.is_empty() || begun.elapsed() > patience {
+                    return verdict.lines();
+                }
+                sleep(SETTLING.1).await;
+            }
+        })
+    })
 }

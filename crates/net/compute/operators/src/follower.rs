@@ -38,6 +38,8 @@ pub(crate) struct Follower {
     pub(crate) mesh: MeshKey,
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     pub(crate) due: watch::Sender<Option<UnixMillis>>,
+    /// When this node was asked about its maintenance, until it has answered.
+    pub(crate) asked: watch::Sender<Option<UnixMillis>>,
     /// What the node obeys.
     pub(crate) standing: watch::Sender<ActiveCommands>,
 }
@@ -124,6 +126,8 @@ impl Follower {
             let is_read = end.map_or_else(|| is_late && next > self.known(log), |end| next >= end);
             if is_read {
                 self.publish(ActiveCommands { log: log.id().to_owned(), next, ..admin.standing() });
+                let asked = admin.asked(self.own);
+                self.asked.send_if_modified(|known| std::mem::replace(known, asked) != asked);
             }
             paused.take_if(|_| is_read || is_late);
             tokio::select! {

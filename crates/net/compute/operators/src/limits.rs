@@ -25,6 +25,8 @@ pub const MAX_WAITING_NOTES: usize = 1_024;
 pub const COMMAND_FRESHNESS: Duration = Duration::from_secs(60);
 /// Time for the second signature. The second operator must read a message, ask the first one, and log in.
 pub const SIGNATURE_TIME: Duration = Duration::from_secs(600);
+/// Time for a node to answer the request for its maintenance. No other node is asked meanwhile.
+pub const MAINTENANCE_ANSWER_TIME: Duration = Duration::from_secs(60);
 /// Longest freeze. While it lasts, nothing is repaired.
 pub const MAX_FREEZE: Duration = Duration::from_secs(24 * 3_600);
 /// Longest maintenance. While it lasts, replicas on the node are not replaced.

@@ -80,8 +80,8 @@ choice! {
             /// The node.
             node: u64,
         } = 4,
-        /// A node gives its daemons and the leadership of its logs to others. Its replicas stay.
-        EnterMaintenance {
+        /// A maintenance begins at once, whatever would stop without the node: also for a node that is away.
+        ForceMaintenance {
             /// The node.
             node: u64,
             /// Milliseconds after which others replace its replicas.
@@ -130,13 +130,30 @@ choice! {
             /// The person's name.
             name: String [MAX_ADMIN_TEXT_BYTES],
         } = 13,
+        /// Asks a node to give its daemons and the leadership of its logs to others. Its replicas stay. The
+        /// maintenance begins with an [`Answer`](Self::Answer) without objections.
+        EnterMaintenance {
+            /// The node.
+            node: u64,
+            /// Milliseconds after which others replace its replicas.
+            for_ms: u64,
+            /// Milliseconds after which the node says what it could not give away.
+            drain_ms: u64,
+        } = 14,
+        /// A node agrees to its maintenance, or declines it.
+        Answer {
+            /// When the log took the request, Unix milliseconds.
+            asked_ms: u64,
+            /// What would stop or be at risk without the node.
+            objections: Vec<Remaining> [MAX_REMAINING],
+        } = 15,
     }
 }
 
 impl Command {
     /// Whether nodes say this of themselves, and operators do not.
     pub(crate) fn is_of_node(&self) -> bool {
-        matches!(self, Self::Drained { .. } | Self::Note { .. })
+        matches!(self, Self::Drained { .. } | Self::Note { .. } | Self::Answer { .. })
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use net_node::MeshNode;
 use net_node::wall_clock;
-use net_reconcile::Reconciler;
+use net_reconcile::{Objections, Reconciler};
 use net_redex::{
     ADMIN_LOG, Audit, Authority, EntryCheck, Logs, LogsError, NOTES_LOG, ReadAuthority, Settings,
 };
@@ -67,6 +67,8 @@ struct SharedState {
     mesh: MeshKey,
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     due: watch::Sender<Option<UnixMillis>>,
+    /// When this node was asked about its maintenance, until it has answered.
+    asked: watch::Sender<Option<UnixMillis>>,
     /// What this node says for the log of notes and for the admin log, in order.
     notes: mpsc::Sender<Statement>,
     reports: mpsc::Sender<Statement>,
@@ -80,8 +82,14 @@ fn short(text: &str) -> String {
 
 impl Operators {
     /// Follows the log of a mesh, and tells `reconciler` what operators want of its nodes. The node remembers
-    /// that in `file` for its next start.
-    pub fn start(node: &MeshNode, logs: &Logs, reconciler: &Reconciler, file: PathBuf) -> Self {
+    /// that in `file` for its next start. It declines a maintenance while it has `objections`.
+    pub fn start(
+        node: &MeshNode,
+        logs: &Logs,
+        reconciler: &Reconciler,
+        file: PathBuf,
+        objections: Objections,
+    ) -> Self {
         let (notes, waiting_notes) = mpsc::channel(MAX_WAITING_NOTES);
         let (reports, waiting_reports) = mpsc::channel(MAX_WAITING_NOTES);
         let shared = SharedState {
@@ -90,14 +98,15 @@ impl Operators {
             reconciler: reconciler.clone(),
             mesh: MeshKey::of(node),
             due: watch::Sender::default(),
+            asked: watch::Sender::default(),
             notes,
             reports,
             last_ms: Arc::default(),
         };
-        let SharedState { logs, reconciler, mesh, due, .. } = shared.clone();
+        let SharedState { logs, reconciler, mesh, due, asked, .. } = shared.clone();
         let (own, paused, standing) =
             (node.node_id(), reconciler.pause(), watch::Sender::default());
-        let follower = Follower { own, logs, reconciler, mesh, due, standing };
+        let follower = Follower { own, logs, reconciler, mesh, due, asked, standing };
         follower.remember(&file);
         let changes = follower.standing.subscribe();
         let tasks = vec![
@@ -105,6 +114,7 @@ impl Operators {
             tokio::spawn(follower.follow(paused)).abort_handle(),
             tokio::spawn(shared.clone().write(NOTES_LOG, waiting_notes)).abort_handle(),
             tokio::spawn(shared.clone().write(ADMIN_LOG, waiting_reports)).abort_handle(),
+            tokio::spawn(shared.clone().answer(objections)).abort_handle(),
         ];
         Self { shared, tasks, reporter: None }
     }
@@ -180,6 +190,23 @@ impl SharedState {
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
         let entry = statement.seal(self.mesh, self.node.entity_id(), sign);
         log.append(entry.to_bytes()).await.map(drop)
+    }
+
+    /// Answers each request for a maintenance of this node.
+    async fn answer(self, objections: Objections) {
+        let (mut asked, mut answered) = (self.asked.subscribe(), None);
+        loop {
+            let is_new = |at: &Option<UnixMillis>| at.is_some() && *at != answered;
+            let Ok(Some(at)) = asked.wait_for(is_new).await.map(|at| *at) else { return };
+            let objections = match &self.reconciler.current_conditions().await.freeze {
+                Some(freeze) => vec![freeze.to_string()],
+                None => objections().await,
+            };
+            let objection = |why: &String| Remaining { what: STOPPING.to_owned(), why: short(why) };
+            let objections = objections.iter().take(MAX_REMAINING).map(objection).collect();
+            self.say(Command::Answer { asked_ms: at.0, objections });
+            answered = Some(at);
+        }
     }
 
     /// Reports how each maintenance of this node begins.

@@ -14,6 +14,8 @@
 //! A lost key could end these rules for ever. So every node may report one. Its operator is removed after
 //! [`LOST_KEY_TIME`], unless one operator cancels that.
 
+mod maintenance;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -22,12 +24,14 @@ use net_crypto::check_entity_id;
 use net_reconcile::{Conditions, Freeze};
 use net_types::{EntityId, NodeId, UnixMillis};
 
+pub use self::maintenance::Maintenance;
+use self::maintenance::Request;
 use crate::active::{ActiveCommands, ActiveFreeze, ActiveMaintenance, LostKey};
 use crate::limits::{
     LOST_KEY_TIME, MAX_FREEZE, MAX_MAINTENANCE, MAX_NODES_APART, MAX_OPERATOR_NAME_BYTES,
     MAX_OPERATORS, MAX_RECENT_COMMANDS, MAX_WAITING_COMMANDS, SIGNATURE_TIME,
 };
-use crate::record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
+use crate::record::{Command, Entry, EntryId, MeshKey, Statement};
 use crate::verdict::{Applied, Author, Refusal, Verdict};
 
 /// Time for which an entry is remembered: as long as its copies are fresh, by any clock.
@@ -44,17 +48,6 @@ pub struct Waiting {
     pub until: UnixMillis,
 }
 
-/// The maintenance of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Maintenance {
-    /// Until when its replicas are not replaced.
-    pub until: UnixMillis,
-    /// When it says what it could not give away.
-    pub drained_by: UnixMillis,
-    /// What it could not give away, once it has said so.
-    pub remaining: Option<Vec<Remaining>>,
-}
-
 /// The operators and commands in force, folded from the admin log.
 #[derive(Clone)]
 pub struct Admin {
@@ -65,6 +58,8 @@ pub struct Admin {
     lost: BTreeMap<String, UnixMillis>,
     cordons: BTreeSet<NodeId>,
     maintenances: BTreeMap<NodeId, Maintenance>,
+    /// The maintenance whose node has not answered yet.
+    request: Option<Request>,
     waiting: BTreeMap<EntryId, Waiting>,
     /// Recent commands, and until when they are remembered.
     seen: BTreeMap<EntryId, u64>,
@@ -91,6 +86,7 @@ impl Admin {
             lost: BTreeMap::new(),
             cordons: BTreeSet::new(),
             maintenances: BTreeMap::new(),
+            request: None,
             waiting: BTreeMap::new(),
             seen: BTreeMap::new(),
             heard: BTreeMap::new(),
@@ -215,6 +211,7 @@ impl Admin {
         self.waiting.retain(|_, waiting| waiting.until > now);
         self.freeze.take_if(|freeze| freeze.until <= now);
         self.maintenances.retain(|_, maintenance| maintenance.until > now);
+        self.request.take_if(|request| request.is_over(now));
         for (name, _) in self.lost.iter().filter(|(_, at)| **at <= now) {
             self.operators.remove(name);
         }
@@ -238,7 +235,7 @@ impl Admin {
         completes: &mut Option<(Author, Command)>,
     ) -> Result<Verdict, Refusal> {
         if statement.command.is_of_node() {
-            return self.hear(signer, statement).map(|()| Verdict::Done);
+            return self.hear(signer, statement, now).map(|()| Verdict::Done);
         }
         if let Some(stale) = Refusal::stale(now.0.abs_diff(statement.at_ms)) {
             return Err(stale);
@@ -297,7 +294,12 @@ impl Admin {
     }
 
     /// Takes what a node says of itself. It may have waited for days until the log took it.
-    fn hear(&mut self, signer: EntityId, statement: &Statement) -> Result<(), Refusal> {
+    fn hear(
+        &mut self,
+        signer: EntityId,
+        statement: &Statement,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
         let node = NodeId(statement.node);
         if signer.node_id() != node {
             return Err(Refusal::Signature);
@@ -310,6 +312,9 @@ impl Admin {
             self.heard.pop_first();
         }
         self.heard.insert(kind, statement.at_ms);
+        if let Command::Answer { asked_ms, objections } = &statement.command {
+            return self.answer((node, UnixMillis(*asked_ms)), objections, now);
+        }
         if let (Command::Drained { remaining }, Some(maintenance)) =
             (&statement.command, self.maintenances.get_mut(&node))
         {
@@ -366,14 +371,18 @@ impl Admin {
                 Err(Refusal::Full("cordoned nodes"))
             }
             Command::EnterMaintenance { node, .. }
-                if self.maintenances.len() >= MAX_NODES_APART && !is_maintained(node) =>
+                if self.request.is_some_and(|open| open.node.0 != *node) =>
             {
-                Err(Refusal::Full("nodes in maintenance"))
+                Err(Refusal::Asking)
             }
             Command::Uncordon { node } if is_maintained(node) && !is_cordoned(node) => {
                 Err(Refusal::InMaintenance)
             }
-            Command::EnterMaintenance { for_ms, .. } => check_time(*for_ms, MAX_MAINTENANCE),
+            Command::EnterMaintenance { node, for_ms, .. }
+            | Command::ForceMaintenance { node, for_ms, .. } => {
+                self.check_room(NodeId(*node))?;
+                check_time(*for_ms, MAX_MAINTENANCE)
+            }
             Command::Freeze { ttl_ms, .. } => check_time(*ttl_ms, MAX_FREEZE),
             _ => Ok(()),
         }
@@ -422,19 +431,25 @@ impl Admin {
                 self.cordons.remove(&NodeId(node));
             }
             Command::EnterMaintenance { node, for_ms, drain_ms } => {
-                let (until, drained_by) = (after(now, for_ms), after(now, drain_ms));
-                let maintenance = Maintenance { until, drained_by, remaining: None };
-                self.maintenances.insert(NodeId(node), maintenance);
+                self.request = Some(Request { node: NodeId(node), at: now, for_ms, drain_ms });
+            }
+            Command::ForceMaintenance { node, for_ms, drain_ms } => {
+                let node = NodeId(node);
+                self.begin_maintenance(Request { node, at: now, for_ms, drain_ms }, now);
             }
             Command::ExitMaintenance { node } => {
                 self.maintenances.remove(&NodeId(node));
+                self.request.take_if(|open| open.node.0 == node);
             }
             Command::Freeze { reason, ttl_ms } => {
                 self.freeze = Some(Freeze { reason, by, until: after(now, ttl_ms) });
             }
             Command::Thaw {} => self.freeze = None,
             // These have been handled before.
-            Command::Sign { .. } | Command::Drained { .. } | Command::Note { .. } => {}
+            Command::Sign { .. }
+            | Command::Drained { .. }
+            | Command::Note { .. }
+            | Command::Answer { .. } => {}
         }
         Ok(())
     }

@@ -201,7 +201,7 @@ fn the_order_of_the_log_decides_between_racing_commands() {
 fn a_maintenance_ends_by_itself_and_keeps_the_report_of_its_node() {
     let mut world = World::with(&[1]);
     let node = keys(40).entity_id().node_id();
-    let enter = Command::EnterMaintenance { node: node.0, for_ms: 60 * MINUTE, drain_ms: MINUTE };
+    let enter = Command::ForceMaintenance { node: node.0, for_ms: 60 * MINUTE, drain_ms: MINUTE };
     assert!(done(&world.says(1, enter)));
     assert_eq!(refused(&world.says(1, Command::Uncordon { node: node.0 })), Refusal::InMaintenance);
     let left = Remaining { what: "daemon a".to_owned(), why: "no other node has a GPU".to_owned() };
@@ -226,9 +226,39 @@ fn a_maintenance_ends_by_itself_and_keeps_the_report_of_its_node() {
 }
 
 #[test]
+fn a_maintenance_begins_only_if_its_node_agrees_in_time() {
+    let mut world = World::with(&[1]);
+    let node = |person| keys(person).entity_id().node_id().0;
+    let enter = |of| Command::EnterMaintenance { node: node(of), for_ms: MINUTE, drain_ms: 1 };
+    let answer = |world: &mut World, person, asked: &Applied, why: Option<&str>| {
+        let objection = |why: &str| Remaining { what: String::new(), why: why.to_owned() };
+        let objections = why.map(objection).into_iter().collect();
+        let command = Command::Answer { asked_ms: asked.at.0, objections };
+        world.now += 1;
+        let statement = Statement { at_ms: world.now, nonce: 0, node: node(person), command };
+        world.take(&statement.sign(MESH, &keys(person)).to_bytes())
+    };
+    let declined = world.says(1, enter(40));
+    assert_eq!(refused(&world.says(1, enter(41))), Refusal::Asking);
+    assert_eq!(refused(&answer(&mut world, 41, &declined, None)), Refusal::NotAsked);
+    assert!(done(&answer(&mut world, 40, &declined, Some("the only copy"))));
+    let late = world.says(1, enter(40));
+    assert_eq!(refused(&answer(&mut world, 40, &declined, None)), Refusal::NotAsked);
+    world.now += MINUTE;
+    assert_eq!(refused(&answer(&mut world, 40, &late, None)), Refusal::NotAsked);
+    let cancelled = world.says(1, enter(40));
+    assert!(done(&world.says(1, Command::ExitMaintenance { node: node(40) })));
+    assert_eq!(refused(&answer(&mut world, 40, &cancelled, None)), Refusal::NotAsked);
+    assert!(world.admin.maintenances().is_empty());
+    let agreed = world.says(1, enter(41));
+    assert!(done(&answer(&mut world, 41, &agreed, None)));
+    assert!(world.admin.maintenances().keys().eq([&NodeId(node(41))]));
+}
+
+#[test]
 fn a_cordon_and_a_maintenance_do_not_end_each_other() {
     let (node, cordon) = (3, Command::Cordon { node: 3 });
-    let enter = Command::EnterMaintenance { node, for_ms: MINUTE, drain_ms: MINUTE };
+    let enter = Command::ForceMaintenance { node, for_ms: MINUTE, drain_ms: MINUTE };
     let service = |world: &World, after: u64| {
         world.admin.conditions(UnixMillis(world.now + after)).0.nodes.get(&NodeId(node)).copied()
     };
@@ -324,7 +354,7 @@ fn what_a_node_remembers_is_pinned() {
     let mut world = World::with(&[1]);
     world.now = 0;
     let freeze = Command::Freeze { reason: "a".to_owned(), ttl_ms: 5 };
-    let enter = Command::EnterMaintenance { node: 4, for_ms: 6, drain_ms: 7 };
+    let enter = Command::ForceMaintenance { node: 4, for_ms: 6, drain_ms: 7 };
     let lose = Command::LoseOperator { name: "1".to_owned() };
     for command in [freeze, Command::Cordon { node: 3 }, enter, lose] {
         assert!(done(&world.says(1, command)));
@@ -358,13 +388,15 @@ fn limits_hold() {
 fn entries_are_pinned() {
     let text = |command: &Command| data_encoding::HEXLOWER.encode(&command.to_bytes());
     assert_eq!(text(&Command::Cordon { node: 300 }), "03ac02");
-    assert_eq!(text(&Command::EnterMaintenance { node: 1, for_ms: 2, drain_ms: 3 }), "05010203");
+    assert_eq!(text(&Command::ForceMaintenance { node: 1, for_ms: 2, drain_ms: 3 }), "05010203");
     assert_eq!(text(&Command::Freeze { reason: "a".to_owned(), ttl_ms: 1 }), "07016101");
     assert_eq!(text(&Command::Thaw {}), "08");
     assert_eq!(text(&Command::Drained { remaining: Vec::new() }), "0a00");
     assert_eq!(text(&Command::Note { by: 1, text: "a".to_owned() }), "0b010161");
     assert_eq!(text(&Command::LoseOperator { name: "a".to_owned() }), "0c0161");
     assert_eq!(text(&Command::KeepOperator { name: "a".to_owned() }), "0d0161");
+    assert_eq!(text(&Command::EnterMaintenance { node: 1, for_ms: 2, drain_ms: 3 }), "0e010203");
+    assert_eq!(text(&Command::Answer { asked_ms: 1, objections: Vec::new() }), "0f0100");
     let statement = Statement { at_ms: 1, nonce: 2, node: 3, command: Command::Thaw {} };
     assert_eq!(data_encoding::HEXLOWER.encode(&statement.to_bytes()), "01020308");
 }

@@ -117,6 +117,12 @@ pub enum Refusal {
     /// The node is in maintenance, which includes a cordon.
     #[error("the node is in maintenance")]
     InMaintenance,
+    /// Two nodes that check at once would each count on the other.
+    #[error("another node is checking whether its maintenance may begin. Try again in a minute")]
+    Asking,
+    /// A node has answered a request that is over.
+    #[error("the request for this maintenance has expired, or was replaced or cancelled")]
+    NotAsked,
     /// The time is too long.
     #[error("the time is too long. Use {0} h at most")]
     TooLong(u64),

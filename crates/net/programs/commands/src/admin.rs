@@ -1,11 +1,12 @@
 //! `admin`: takes nodes out of service, and back.
 
+mod guard;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use net_daemons::DaemonsError;
-use net_health::Question;
 use net_node::NodeId;
 use net_operators::limits::MAX_MAINTENANCE;
 use net_operators::{Admin, Command, Remaining, STOPPING};
@@ -167,29 +168,6 @@ fn check_freeze(session: &AdminSession<'_>, then: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Denied, message))
 }
 
-/// Refuses to empty a node that could not be stopped afterwards.
-async fn check_stop(
-    mesh: &Mesh,
-    node: NodeId,
-    is_forced: bool,
-    printer: &Printer,
-) -> Result<(), Failure> {
-    let question = Question { without: vec![node.0], is_for_good: false };
-    let verdict = mesh.verdict(&question, printer).await?;
-    let text = format!("without {}:{}", printer.title(node), crate::health::listed(&verdict));
-    match (verdict.faults.is_empty(), is_forced) {
-        (true, _) => {}
-        (false, true) => printer.warn(&text),
-        (false, false) => {
-            return Err(Failure::other(format!(
-                "nothing was changed, because {text}\nWait until the other nodes are back, in service and \
-                 have caught up, or add --force"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// How a node takes part, in a word.
 fn state_of(admin: &Admin, node: NodeId) -> &'static str {
     match (admin.maintenances().contains_key(&node), admin.cordons().contains(&node)) {
@@ -235,9 +213,7 @@ async fn administer(
         AdminCommand::Drain(options) => {
             check_freeze(session, "Nothing was changed")?;
             reach(mesh, id, name).await?;
-            check_stop(mesh, id, options.force, printer).await?;
-            session.command(Command::Cordon { node }, printer).await?;
-            let left = mesh.daemons().drain(id, options.drain_for).await?;
+            let left = guard::drain(mesh, session, id, options, printer).await?;
             if left.is_empty() {
                 return done("drained");
             }
@@ -248,14 +224,11 @@ async fn administer(
             Err(Failure::new(Exit::Timeout, message))
         }
         AdminCommand::EnterMaintenance(options) => {
-            let (for_ms, drain_ms) = (millis(options.lasts), millis(options.drain_for));
-            let enter = Command::EnterMaintenance { node, for_ms, drain_ms };
             let is_there = reach(mesh, id, name).await.is_ok();
             if is_there {
                 check_freeze(session, "Nothing was changed")?;
-                check_stop(mesh, id, options.force, printer).await?;
             }
-            session.command(enter, printer).await?;
+            guard::enter(mesh, session, (id, is_there), options, printer).await?;
             if is_there {
                 empty(mesh, session, id, options, printer).await?;
             } else {
@@ -264,7 +237,7 @@ async fn administer(
                      with `daemon ls` and `log ls`",
                 );
             }
-            let until = clock(UnixMillis(net_clock::now().0.saturating_add(for_ms)));
+            let until = clock(UnixMillis(net_clock::now().0.saturating_add(millis(options.lasts))));
             printer.record(&json!({
                 "node": id.to_string(), "state": "maintenance", "replicas_stay_until": until,
                 "confirmed_empty": is_there,

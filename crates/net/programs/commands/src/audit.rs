@@ -56,7 +56,17 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
         Command::Cordon { node: id } => format!("cordon {}", node(id)),
         Command::Uncordon { node: id } => format!("uncordon {}", node(id)),
         Command::EnterMaintenance { node: id, for_ms, .. } => {
-            format!("begin a maintenance of {} for {}", node(id), minutes(*for_ms))
+            format!("ask to begin a maintenance of {} for {}", node(id), minutes(*for_ms))
+        }
+        Command::ForceMaintenance { node: id, for_ms, .. } => {
+            format!("begin a maintenance of {} for {}, without a check", node(id), minutes(*for_ms))
+        }
+        Command::Answer { objections, .. } if objections.is_empty() => {
+            "agree to its maintenance".to_owned()
+        }
+        Command::Answer { objections, .. } => {
+            let reasons: Vec<_> = objections.iter().map(|it| printer.renamed(&it.why)).collect();
+            format!("decline its maintenance: {}", reasons.join("; "))
         }
         Command::ExitMaintenance { node: id } => format!("end the maintenance of {}", node(id)),
         Command::Freeze { reason, ttl_ms } => {

@@ -155,6 +155,8 @@ impl<'a> AdminSession<'a> {
             | Refusal::Busy
             | Refusal::NotInLog
             | Refusal::Full(_)
+            | Refusal::Asking
+            | Refusal::NotAsked
             | Refusal::InMaintenance => Exit::Failed,
         };
         let help = match refusal {

@@ -42,7 +42,7 @@ impl From<DaemonsError> for Error {
     fn from(error: DaemonsError) -> Self {
         let kind = match error {
             DaemonsError::NotFound(_) => ErrorKind::NotFound,
-            DaemonsError::Exists(_) => ErrorKind::Conflict,
+            DaemonsError::Exists(_) | DaemonsError::Needed(_) => ErrorKind::Conflict,
             DaemonsError::Denied(_) => ErrorKind::Denied,
             DaemonsError::Invalid(_) => ErrorKind::InvalidArgument,
             DaemonsError::Unavailable(_) => ErrorKind::Unavailable,

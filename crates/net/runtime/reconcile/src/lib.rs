@@ -11,6 +11,7 @@ mod actions;
 mod conditions;
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +22,10 @@ use tokio::task::AbortHandle;
 use actions::Actions;
 pub use actions::{Action, Outcome};
 pub use conditions::{Conditions, Freeze, Membership, Service};
+
+/// Says what would stop or be at risk without a node, which then declines to be emptied.
+pub type Objections =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<String>> + Send>> + Send + Sync>;
 
 /// Compares the desired state of one system with the actual one.
 pub trait Task: Send + 'static {

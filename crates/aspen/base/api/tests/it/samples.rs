@@ -210,6 +210,7 @@ fn member_samples() -> Vec<Sample> {
                 keep_keys: vec![token_key().key],
                 should_expunge: false,
                 is_dry_run: true,
+                accepts_loss: false,
             },
             KeyRevocation {
                 keep_before_ms: 300,

@@ -131,6 +131,24 @@ impl Member {
         )))
     }
 
+    /// Refuses to drop members without a handover if that stops or loses anything. Missing copies are repaired
+    /// afterwards.
+    pub(super) async fn check_sudden(&self, proposal: &Proposal) -> Result<(), ApiError> {
+        let without = proposal.leaving.iter().map(|member| node_id(member).0).collect();
+        let question = Question { without, is_for_good: true };
+        let (majority, mut verdict) =
+            tokio::join!(self.check_majority(proposal), self.monitor.verdict(&question));
+        verdict.faults.retain(|fault| fault.status > Status::Degraded);
+        let mut lines = verdict.lines();
+        lines.extend(majority.err().map(|error| error.message.replace("not changed: ", "")));
+        let freeze = self.reconciler.conditions().freeze.clone();
+        lines.extend(freeze.map(|it| crate::health::names(&self.node).apply(&it.to_string())));
+        if lines.is_empty() {
+            return Ok(());
+        }
+        Err(refusal(&format!("to {} takes --force:\n  {}", proposal.what, lines.join("\n  "))))
+    }
+
     async fn prepare(
         self: Arc<Self>,
         proposal: Proposal,

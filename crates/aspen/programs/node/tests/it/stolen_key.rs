@@ -236,7 +236,20 @@ fn a_thief_stays_neither_under_the_number_of_a_member_nor_by_adding_members() {
     assert!(refused.stderr.contains("which leads"), "{}", refused.stderr);
     let keep = format!("{two},{honest_key}");
     assert_eq!(revoke(&keep, &[]).refusal(), (1, "CONFLICT".into()));
-    revoke(&keep, &["--expunge-others"]).json();
+    // A log has no majority without the thief's node, and the thief freezes the cluster.
+    let create = ["log", "create", "orders", "--replicas", "2"];
+    until("a log on both nodes", || (with(&node, &admin, &create).code == 0).then_some(()));
+    run(&node, &stolen, "ice freeze --reason mine --yes");
+    let is_listed =
+        |text: &str| ["takes --force", "orders", "mine"].iter().all(|it| text.contains(it));
+    until("the refusal", || {
+        let refused = revoke(&keep, &["--expunge-others", "--dry-run"]);
+        (refused.code == 1 && is_listed(&refused.stderr)).then_some(())
+    });
+    assert_eq!(revoke(&keep, &["--expunge-others"]).refusal(), (1, "CONFLICT".into()));
+    run(&node, &accomplice, "cluster status");
+    let forced = revoke(&keep, &["--expunge-others", "--force"]);
+    assert!(forced.code == 0 && is_listed(&forced.stderr), "{}", forced.stderr);
     let status = run(&node, &honest_token, "cluster status");
     assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
     for token in [&stolen, &accomplice] {

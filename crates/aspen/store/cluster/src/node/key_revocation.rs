@@ -94,14 +94,17 @@ impl ClusterNode {
                  aspen-cli token create --key-file DATA_DIR/node_key --capability admin",
             )
         })?;
+        if !request.accepts_loss {
+            self.check_expunging(&leaving).await?;
+        }
         if !request.is_dry_run {
             self.write_revocations(&revoked).await?;
             let (key, keep_before_ms) = (request.key, request.keep_before_ms);
             tracing::info!(entity_id = %key, keep_before_ms, "the tokens of a key are revoked");
             for id in leaving {
-                // A thief's node must not wait for a handover, nor be kept by a freeze. So the guard only notes
-                // it.
-                let what = format!("expunge {}, whose key was revoked", self.member_name(id));
+                // A thief's node must not wait for a handover. So the guard only notes it.
+                let how = if request.accepts_loss { ", by force" } else { "" };
+                let what = format!("expunge {}, whose key was revoked{how}", self.member_name(id));
                 let change = Box::pin(self.0.members.expunge(id));
                 match &self.0.consensus.config.member_guard {
                     Some(guard) => guard.note(caller, what, change).await?,

@@ -36,6 +36,9 @@ pub trait MemberGuard: Send + Sync {
         change: BoxFuture<'a, Changed>,
     ) -> BoxFuture<'a, Changed>;
 
+    /// Fails if the proposal must not be carried out at once, without a handover.
+    fn check<'a>(&'a self, proposal: &'a Proposal) -> BoxFuture<'a, Result<(), ApiError>>;
+
     /// Awaits `change` in any case, and notes it for the audit.
     fn note<'a>(
         &'a self,
@@ -54,6 +57,31 @@ impl ClusterNode {
         role: impl Fn(&ClusterMember) -> Option<bool>,
         change: BoxFuture<'a, Changed>,
     ) -> Changed {
+        match self.propose(what, role) {
+            Some((guard, proposal)) => {
+                guard.admit(caller, Proposal { accepts_loss, ..proposal }, change).await
+            }
+            None => change.await,
+        }
+    }
+
+    /// Has the guard decide whether members may be expunged at once.
+    pub(crate) async fn check_expunging(&self, ids: &[MemberId]) -> Result<(), ApiError> {
+        let names: Vec<String> = ids.iter().map(|id| self.member_name(*id)).collect();
+        let role =
+            |member: &ClusterMember| (!ids.contains(&member.node_id)).then_some(member.is_voter);
+        match self.propose(format!("expunge {}", names.join(", ")), role) {
+            Some((guard, proposal)) if !ids.is_empty() => guard.check(&proposal).await,
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The guard and what it is to decide, unless there is nothing to decide.
+    fn propose(
+        &self,
+        what: String,
+        role: impl Fn(&ClusterMember) -> Option<bool>,
+    ) -> Option<(&dyn MemberGuard, Proposal)> {
         let (mut voters, mut leaving) = (Vec::new(), Vec::new());
         let members = self.cluster_state().nodes;
         for member in &members {
@@ -64,12 +92,12 @@ impl ClusterNode {
             }
         }
         // Consensus refuses a cluster without voters.
-        let guard = self.consensus().config.member_guard.as_ref().filter(|_| !voters.is_empty());
-        let Some(guard) = guard else { return change.await };
+        let guard =
+            self.consensus().config.member_guard.as_deref().filter(|_| !voters.is_empty())?;
         if members.iter().filter(|member| member.is_voter).eq(&voters) {
             voters.clear();
         }
-        guard.admit(caller, Proposal { what, voters, leaving, accepts_loss }, change).await
+        Some((guard, Proposal { what, voters, leaving, accepts_loss: false }))
     }
 
     fn is_member_id(&self, id: MemberId) -> bool {

@@ -74,6 +74,7 @@ async fn a_stolen_member_leaves_no_node_behind_that_it_has_added_or_is_adding() 
         keep_before_ms: 0,
         keep_members: Vec::new(),
         is_dry_run: false,
+        accepts_loss: false,
     };
     for n in 2..=4 {
         assert_eq!(ask(leader, 9, revoke.clone()).await, Err(ErrorCode::Conflict), "node {n}");

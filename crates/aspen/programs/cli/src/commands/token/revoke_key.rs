@@ -4,6 +4,7 @@ use aspen_api::cluster::{EndedCredentials, GetTime, KeyRevocation, RevokeTokenKe
 use aspen_client::Client;
 use clap::Args;
 use net_commands::input::confirm;
+use net_commands::say;
 use net_console::Table;
 use net_types::EntityId;
 use serde_json::{Value, json};
@@ -35,6 +36,9 @@ pub(crate) struct Arguments {
     /// Expunge the members that the key's tokens have added and that are not kept, in the same step.
     #[arg(long)]
     expunge_others: bool,
+    /// Expunge them also during a freeze, and accept a loss of data or of the majority. Lists the loss first.
+    #[arg(long, requires = "expunge_others")]
+    force: bool,
     /// Only show what would end.
     #[arg(long)]
     dry_run: bool,
@@ -63,7 +67,8 @@ fn parse_safe_time(text: &str) -> Result<SafeTime, &'static str> {
 }
 
 pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome, Failure> {
-    let Arguments { key, keep_before, keep_member, expunge_others, dry_run, yes } = arguments;
+    let Arguments { key, keep_before, keep_member, expunge_others, force, dry_run, yes } =
+        arguments;
     let keep_before_ms = match keep_before {
         None => 0,
         Some(SafeTime::At(ms)) => ms,
@@ -76,12 +81,16 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         keep_keys: Vec::new(),
         should_expunge: expunge_others,
         is_dry_run: dry_run,
+        accepts_loss: force,
     };
     for node in keep_member {
         match node.parse() {
             Ok(key) => request.keep_keys.push(key),
             Err(_) => request.keep_members.push(find(&known_members(client).await?, &node)?),
         }
+    }
+    if force {
+        list_loss(client, &request).await?;
     }
     if !yes && !dry_run {
         let ended =
@@ -112,6 +121,18 @@ pub(super) async fn run(client: &Client, arguments: Arguments) -> Result<Outcome
         true => "nothing was changed. All tokens that the key has signed would end too",
         false => AFTER_A_THEFT,
     }))
+}
+
+/// Says why the cluster would refuse a request without `--force`.
+async fn list_loss(client: &Client, request: &RevokeTokenKey) -> Result<(), Failure> {
+    let trial = RevokeTokenKey { is_dry_run: true, ..request.clone() };
+    if let Err(refusal) = client.send(RevokeTokenKey { accepts_loss: false, ..trial.clone() }).await
+    {
+        // Force does not help against other refusals.
+        client.send(trial).await?;
+        say(&format!("warning: {}", refusal.message.trim_start_matches("not changed: ")));
+    }
+    Ok(())
 }
 
 fn described(kind: &EndedCredentials) -> Value {

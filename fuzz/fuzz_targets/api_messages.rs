@@ -33,6 +33,7 @@ fuzz_target!(|input: &[u8]| {
     status::each_request(&mut check);
     aspen_coordination::each_request(&mut check);
     aspen_secrets::each_request(&mut check);
+    aspen_identity::each_request(&mut check);
     aspen_dns::each_request(&mut check);
     aspen_jobs::each_request(&mut check);
     aspen_schedules::each_request(&mut check);

@@ -1,7 +1,7 @@
 # Logs: each round appends an event, which must be there once.
 RIGHTS="log-read:events log-write:events"
-# Members check the token of a client of logs again after two minutes.
-GRACE_SECONDS=120
+# A member ends the access of a client as soon as it has applied the revocation.
+GRACE_SECONDS=5
 
 prepare() { create aspen-cli log create events; }
 

@@ -262,6 +262,23 @@ record! {
     pub struct Done {}
 }
 
+impl EndedCredentials {
+    /// No credential of a kind.
+    pub fn none_of(kind: &str) -> Self {
+        Self { kind: kind.to_owned(), count: 0, named: Vec::new() }
+    }
+
+    /// Counts a credential that ends with a sponsor, and names it if there is room.
+    pub fn add(&mut self, mut name: String, sponsor: &crate::Sponsor) {
+        self.count += 1;
+        if self.named.len() < MAX_NAMED_CREDENTIALS {
+            name.truncate(name.floor_char_boundary(MAX_CREDENTIAL_NAME_BYTES));
+            let since_ms = Some(sponsor.since_ms).filter(|time| *time != crate::Sponsor::BOUND);
+            self.named.push(EndedCredential { name, since_ms });
+        }
+    }
+}
+
 /// The one name that people see for a member: that of its machine, such as `db-1`. Members that share a machine
 /// get their numbers too, as in `db-1/2`. A member whose machine is unknown is `node-2`.
 pub fn member_name(node: MemberId, machines: &[Machine]) -> String {
@@ -538,4 +555,5 @@ request! {
     reply: KeyRevocation;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke the keys of tokens");
+    audit: |it| (!it.is_dry_run).then(|| format!("revoke the key {}", it.key));
 }

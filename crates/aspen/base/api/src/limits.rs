@@ -69,7 +69,7 @@ pub const MAX_CLUSTER_PEERS: usize = 1_000;
 pub const MAX_LISTED_TOKEN_KEYS: usize = 500;
 /// Keys that one credential depends on: the key behind its creator, and the keys that have signed tokens on the
 /// way. Each costs a read of the store for each use.
-pub const MAX_SPONSORS: usize = 4;
+pub const MAX_SPONSORS: usize = 16;
 /// Kinds of credentials in the answer to the revocation of a key.
 pub const MAX_CREDENTIAL_KINDS: usize = 32;
 /// Credentials of each kind that this answer names; it counts the others.

@@ -24,6 +24,10 @@ pub mod family {
     pub const MESH: u16 = 140;
     /// The tables of all systems.
     pub const TABLE: u16 = 150;
+    /// People and programs, and their tokens.
+    pub const IDENTITY: u16 = 160;
+    /// Invitations of nodes.
+    pub const INVITATION: u16 = 170;
     /// Leases.
     pub const LEASE: u16 = 200;
     /// Coordination primitives.
@@ -70,6 +74,8 @@ pub mod family {
             STATUS => "the status page",
             MESH => "the mesh-secret service",
             TABLE => "the table service",
+            IDENTITY => "the identity service",
+            INVITATION => "the invitation service",
             LEASE => "the lease service",
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",

@@ -30,6 +30,8 @@ pub trait Request: Wire + Clone + Debug + Send + Sync + 'static {
     const NAME: &'static str;
     /// The feature level that the cluster must have reached.
     const SINCE: Level;
+    /// Whether [`Request::audit`] can give a line.
+    const IS_AUDITED: bool = false;
     /// What a successful answer holds. An error is an [`ApiError`](crate::ApiError).
     type Reply: Wire + Debug + Send + 'static;
 
@@ -38,6 +40,11 @@ pub trait Request: Wire + Clone + Debug + Send + Sync + 'static {
 
     /// What a caller must be allowed.
     fn needs(&self) -> Needs<'_>;
+
+    /// Its line in the cluster's audit, such as `remove the repository team/app`. It must hold no secret.
+    fn audit(&self) -> Option<String> {
+        None
+    }
 
     /// How long the answer may take because it waits for something, in milliseconds.
     fn waits_ms(&self) -> u64 {
@@ -98,7 +105,8 @@ pub trait RequestVisitor {
 
 /// Declares requests: the fields as in [`record!`](crate::record), then number, reply, kind and
 /// needs. `since` is the feature level that members need; absent is [`Level::FIRST`]. A request that waits says
-/// how many milliseconds (`waits`), and a request for a page names the one after it (`next`).
+/// how many milliseconds (`waits`), and a request for a page names the one after it (`next`). A request that
+/// changes rights or deletes a named thing gives its line of the `audit`, as a `String` or an `Option`.
 #[macro_export]
 macro_rules! request {
     ($(
@@ -109,6 +117,7 @@ macro_rules! request {
         reply: $reply:ty;
         kind: |$kind_of:pat_param| $kind:expr;
         needs: |$needs_of:pat_param| $needs:expr;
+        $(audit: |$audit_of:pat_param| $audit:expr;)?
         $(waits: |$waits_of:pat_param| $waits:expr;)?
         $(next: |$next_of:pat_param, $page:pat_param| $next:expr;)?
     )*) => { $(
@@ -132,6 +141,13 @@ macro_rules! request {
                 let $needs_of = self;
                 $needs
             }
+
+            $(const IS_AUDITED: bool = true;
+
+            fn audit(&self) -> Option<String> {
+                let $audit_of = self;
+                Option::from($audit)
+            })?
 
             $(fn waits_ms(&self) -> u64 {
                 let $waits_of = self;

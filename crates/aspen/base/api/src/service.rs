@@ -147,6 +147,12 @@ impl core::fmt::Debug for ShownToken {
 }
 
 impl Caller {
+    /// The node itself.
+    pub fn process() -> Self {
+        let (request_id, reach, rights, team, token) = (None, None, None, None, None);
+        Self { origin: Origin::Process, request_id, reach, rights, team, is_service: false, token }
+    }
+
     /// Whether the caller has a role for a named thing. For requests that need
     /// [`Over::AnyName`](crate::Over::AnyName), such as lists.
     pub fn may(&self, role: Role, scope: Scope, name: &str) -> bool {
@@ -171,6 +177,18 @@ pub trait Guard: Send + Sync + 'static {
     /// authorized again then.
     fn token_change(&self, _origin: Origin, _frame: &RequestFrame) -> BoxFuture<'static, ()> {
         Box::pin(core::future::pending())
+    }
+
+    /// Writes a line of the audit before a request is carried out, so that no change lacks its line. The
+    /// future that it gives takes the line back.
+    fn audit(
+        &self,
+        _caller: &Caller,
+        _what: String,
+    ) -> BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>> {
+        Box::pin(core::future::ready(Ok(
+            Box::pin(core::future::ready(())) as BoxFuture<'static, ()>
+        )))
     }
 
     /// Whether this node answers requests of a kind now: it is not stopping, belongs to a cluster

@@ -76,9 +76,24 @@ pub struct ClusterTicket {
 }
 
 impl ClusterTicket {
+    /// The label of a ticket for guests.
+    const GUEST: &str = "guest";
+
+    /// The same members, with the mesh's guest key in the place of its secret.
+    #[must_use]
+    pub fn for_guests(mut self, guest_key: MeshKey) -> Self {
+        (self.mesh_key, self.mesh.label) = (guest_key, Self::GUEST.to_owned());
+        self
+    }
+
     /// The members to try, in order.
     pub fn peers(&self) -> &[PeerAddr] {
         &self.mesh.peers
+    }
+
+    /// Whether its key is the guest key of the mesh, which reaches only what a token allows.
+    pub fn is_guest(&self) -> bool {
+        self.mesh.label == Self::GUEST
     }
 
     /// The ticket's text.
@@ -91,6 +106,28 @@ impl ClusterTicket {
         record.extend_from_slice(&checksum.to_le_bytes());
         let upper = Zeroizing::new(BASE32_NOPAD.encode(&record));
         SecretText::new(format!("{PREFIX}{}", upper.to_ascii_lowercase()))
+    }
+}
+
+impl ClusterTicket {
+    /// The ticket and a credential as one word, such as `aspen-login-TICKET-TOKEN`.
+    pub fn with_credential(&self, kind: &str, credential: &str) -> SecretText {
+        let text = self.to_text();
+        SecretText::new(format!("{PREFIX}-{kind}-{}-{credential}", &text.expose()[PREFIX.len()..]))
+    }
+
+    /// Reads a text of [`ClusterTicket::with_credential`]; `None` if it is of another kind.
+    pub fn split<'t>(
+        kind: &str,
+        text: &'t str,
+    ) -> Option<Result<(Self, &'t str), ClusterTicketError>> {
+        let rest = text.trim().strip_prefix(&format!("{PREFIX}-{kind}-"))?;
+        let parts = rest.split_once('-').ok_or(ClusterTicketError::Damaged);
+        Some(
+            parts.and_then(|(body, credential)| {
+                Ok((format!("{PREFIX}{body}").parse()?, credential))
+            }),
+        )
     }
 }
 

@@ -30,6 +30,11 @@ impl Grant {
         Self { named: named.collect(), capabilities: capabilities.into() }
     }
 
+    /// Its capabilities, as the token has them.
+    pub fn capabilities(&self) -> &[Capability] {
+        &self.capabilities
+    }
+
     /// Whether it allows everything.
     pub fn is_admin(&self) -> bool {
         self.capabilities.contains(&Capability::ClusterAdmin {})

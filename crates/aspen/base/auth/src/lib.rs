@@ -21,6 +21,7 @@ pub use access::{Denied, Grant};
 pub use capability::{Capability, CapabilityError};
 pub use lineage::{has_ended, kept_before, key_revocation, lineage_of};
 pub use token::{
-    Audience, Claims, Fact, REVOCATIONS, Token, TokenError, TokenId, issued_key, revocation_key,
+    Audience, Claims, Fact, LOGIN, REVOCATIONS, Token, TokenError, TokenId, issued_key,
+    revocation_key,
 };
 pub use verify::{Rejection, Verified, Verifier};

@@ -51,6 +51,7 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("create access keys");
+    audit: |it| format!("create the S3 access key {} {}", it.id, it.name);
 
     /// Removes an access key.
     pub struct RevokeS3Key {
@@ -61,6 +62,7 @@ request! {
     reply: RevokedS3Key;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke access keys");
+    audit: |it| format!("revoke the S3 access key {}", it.id);
 }
 
 /// The start of the keys of all rows.

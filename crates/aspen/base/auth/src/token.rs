@@ -22,6 +22,9 @@ use crate::limits::{
     MAX_FACT_NAME_BYTES, MAX_FACT_VALUE_BYTES, MAX_HOLDER_NAME_BYTES, MAX_TOKEN_FACTS,
 };
 
+/// The kind of a login's text, `aspen-login-TICKET-TOKEN`: see [`aspen_api::ClusterTicket::with_credential`].
+pub const LOGIN: &str = "login";
+
 const PREFIX: &str = "aspentoken";
 const DOMAIN: &[u8] = b"aspen-token-v1";
 const VERSION: u8 = 1;
@@ -304,6 +307,9 @@ impl FromStr for Token {
     type Err = TokenError;
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
+        // People paste their login where a password is asked for.
+        let login = text.strip_prefix("aspen-login-").and_then(|rest| rest.split_once('-'));
+        let text = login.map_or(text, |(_, token)| token);
         let body = text.strip_prefix(PREFIX).ok_or(TokenError::Foreign)?;
         if body.len() > 2 * MAX_TOKEN_BYTES {
             return Err(TokenError::Foreign);

@@ -59,6 +59,12 @@ pub enum TicketFileError {
     /// It is the text of a ticket, which is not repeated here, but not a whole one.
     #[error(transparent)]
     Text(ClusterTicketError),
+    /// The user has no such context.
+    #[error("no context is called {name:?}; list them with \"aspen-cli context ls\"")]
+    NoContext {
+        /// The name.
+        name: String,
+    },
     /// It is neither.
     #[error("{given:?} is neither a ticket (it would start with \"aspen\") nor an existing file")]
     Neither {
@@ -106,7 +112,7 @@ fn is_missing(path: &Path) -> bool {
 /// read.
 pub fn ticket_from(given: &str) -> Result<ClusterTicket, TicketFileError> {
     let given = given.trim();
-    let unread = match given.parse() {
+    let unread = match ticket_in(given) {
         Ok(ticket) => return Ok(ticket),
         Err(unread) => unread,
     };
@@ -143,7 +149,13 @@ pub fn read_local_ticket() -> Result<Option<ClusterTicket>, TicketFileError> {
 
 fn parse(path: &Path, text: Option<SecretText>) -> Result<Option<ClusterTicket>, TicketFileError> {
     let malformed = |source| TicketFileError::Malformed { path: path.to_owned(), source };
-    text.map(|text| text.expose().trim().parse().map_err(malformed)).transpose()
+    text.map(|text| ticket_in(text.expose().trim()).map_err(malformed)).transpose()
+}
+
+/// A ticket, or the ticket of a login.
+fn ticket_in(text: &str) -> Result<ClusterTicket, ClusterTicketError> {
+    let login = ClusterTicket::split(aspen_auth::LOGIN, text);
+    login.map_or_else(|| text.parse(), |login| login.map(|(ticket, _)| ticket))
 }
 
 /// Whether only the reader and root can read a secret file, or can have written it. One of root's may be

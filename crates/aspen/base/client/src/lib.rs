@@ -8,6 +8,7 @@
 mod access;
 mod attempts;
 mod client;
+mod contexts;
 mod dev_ticket;
 mod follow;
 mod judgement;
@@ -26,6 +27,7 @@ mod token_file;
 
 pub use access::Access;
 pub use client::{Client, ClientOptions, ConnectError};
+pub use contexts::{Context, Target, config_folder};
 pub use dev_ticket::{
     TicketFileError, dev_ticket_path, is_private, local_ticket_path, read_local_ticket,
     read_secret_file, read_ticket_file, ticket_from,

@@ -1,8 +1,8 @@
-//! TLS of a door: certificate chain and private key from PEM files, read once at start.
+//! TLS of a door: certificate chain and private key from PEM files, which can change while the door is open.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use aspen_api::service::Member;
@@ -13,14 +13,34 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{ResolvesServerCert, WebPkiClientVerifier};
-use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
+use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::time_provider::TimeProvider;
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 
 /// The certificate of a door, and how the door speaks TLS 1.2 and 1.3.
 #[derive(Clone)]
-pub struct Tls(TlsAcceptor, Arc<[CertificateDer<'static>]>);
+pub struct Tls(TlsAcceptor, Arc<Files>);
+
+/// The files of a certificate, and the last pair of theirs that could be used.
+#[derive(Debug)]
+struct Files {
+    certificate: PathBuf,
+    key: PathBuf,
+    pair: Mutex<Option<Arc<CertifiedKey>>>,
+}
+
+impl Files {
+    fn pair(&self) -> Option<Arc<CertifiedKey>> {
+        self.pair.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl ResolvesServerCert for Files {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.pair()
+    }
+}
 
 /// The certificate authorities whose clients a door trusts.
 #[derive(Clone, Debug)]
@@ -144,30 +164,46 @@ impl ClientAuthority {
 impl Tls {
     /// Reads a certificate chain, the server's certificate first, and its private key.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        let tls = Self::pending(certificate, key);
+        tls.reload().map(|_| tls)
+    }
+
+    /// The same for files that need not exist yet. Handshakes fail until [`Tls::reload`] has read them.
+    pub fn pending(certificate: &Path, key: &Path) -> Self {
+        let (certificate, key) = (certificate.to_owned(), key.to_owned());
+        let files = Arc::new(Files { certificate, key, pair: Mutex::default() });
+        Self(Self::acceptor(files.clone(), &[], None), files)
+    }
+
+    /// Reads the files again, and returns whether the certificates have changed. New connections of all doors
+    /// get them. After an error, the former certificates stay.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        let Files { certificate, key, pair: current } = &*self.1;
         let chain = certificates(certificate)?;
+        if self.1.pair().is_some_and(|known| known.cert == chain) {
+            return Ok(false);
+        }
         let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(invalid_pem(key))?;
-        let pair = CertifiedKey::from_der(chain.clone(), private, &ring::default_provider());
+        let pair = CertifiedKey::from_der(chain, private, &ring::default_provider());
         let pair = pair.map_err(|source| TlsError::Pair {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             source,
         })?;
-        Ok(Self(Self::acceptor(Arc::new(SingleCertAndKey::from(pair)), &[], None), chain.into()))
+        *current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(pair));
+        Ok(true)
     }
 
     /// The certificates that it shows, in DER.
-    pub fn chain(&self) -> impl Iterator<Item = &[u8]> {
-        self.1.iter().map(|certificate| &certificate[..])
+    pub fn chain(&self) -> Vec<Vec<u8>> {
+        self.1.pair().iter().flat_map(|pair| &pair.cert).map(|der| der.to_vec()).collect()
     }
 
     /// The same certificate for a door that speaks these protocols (ALPN), the preferred protocol first, and
     /// accepts the client certificates of an authority. Clients of gRPC insist on `h2`.
     #[must_use]
     pub fn with(&self, protocols: &[&str], clients: Option<&ClientAuthority>) -> Self {
-        Self(
-            Self::acceptor(self.0.config().cert_resolver.clone(), protocols, clients),
-            self.1.clone(),
-        )
+        Self(Self::acceptor(self.1.clone(), protocols, clients), self.1.clone())
     }
 
     fn acceptor(

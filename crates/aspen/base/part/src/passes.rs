@@ -3,21 +3,50 @@
 //! A client shows its token in a request, and the node then knows it by its identity for some time. Identities
 //! cost nothing, so the table has a share for each team.
 //!
-//! Invariant: a team has at most [`SHARE_FACTOR`] times the places that stay free.
+//! Invariants: a team has at most [`SHARE_FACTOR`] times the places that stay free; all that a pass allows was
+//! allowed by one token, and ends when that token is revoked.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::kv::Consistency;
+use aspen_api::service::{Caller, Origin, ShownToken};
+use aspen_api::{ApiError, ErrorCode, Prefix};
+use aspen_auth::REVOCATIONS;
+use aspen_table::Watch;
 use net_types::lock;
 use tokio::time::Instant;
+
+use crate::Site;
 
 /// A team alone gets four fifths of the places.
 const SHARE_FACTOR: usize = 4;
 
+/// Who gets a pass.
+#[derive(Clone, Debug, Default)]
+pub struct PassHolder<'c> {
+    team: Option<&'c str>,
+    token: Option<(Origin, ShownToken)>,
+}
+
+impl<'c> From<Option<&'c str>> for PassHolder<'c> {
+    /// A client of a team, whose pass is too short to follow its token.
+    fn from(team: Option<&'c str>) -> Self {
+        Self { team, token: None }
+    }
+}
+
+impl<'c> From<&'c Caller> for PassHolder<'c> {
+    fn from(caller: &'c Caller) -> Self {
+        let token = caller.token.clone().map(|token| (caller.origin, token));
+        Self { team: caller.team.as_deref(), token }
+    }
+}
+
 #[derive(Debug)]
 struct Pass<V> {
     team: Option<String>,
+    token: Option<(Origin, ShownToken)>,
     until: Instant,
     value: V,
 }
@@ -61,16 +90,16 @@ impl<K: Ord, V> Passes<K, V> {
         Self { subject, capacity, state: Mutex::new(state) }
     }
 
-    /// Keeps a client until a time. `renew` makes its value from the former one. It counts for `team`;
+    /// Keeps a client until a time. `renew` makes its value from the former one. It counts for its team;
     /// `AT_CAPACITY` if that team has its share, or the table is full.
-    pub fn admit(
+    pub fn admit<'c>(
         &self,
         client: K,
-        team: Option<&str>,
+        holder: impl Into<PassHolder<'c>>,
         until: Instant,
         renew: impl FnOnce(Option<V>) -> V,
     ) -> Result<(), ApiError> {
-        let mut state = lock(&self.state);
+        let (PassHolder { team, token }, mut state) = (holder.into(), lock(&self.state));
         let is_counted = state.passes.get(&client).is_some_and(|old| old.team.as_deref() == team);
         if !is_counted && !state.has_room(team, self.capacity) {
             state.drop_ended();
@@ -89,10 +118,37 @@ impl<K: Ord, V> Passes<K, V> {
         if let Some(team) = team.filter(|_| !is_counted) {
             *state.counts.entry(team.to_owned()).or_default() += 1;
         }
-        let value = renew(state.passes.remove(&client).map(|old| old.value));
-        let pass = Pass { team: team.map(str::to_owned), until, value };
+        let old = state.passes.remove(&client).filter(|old| old.token == token);
+        let value = renew(old.map(|old| old.value));
+        let pass = Pass { team: team.map(str::to_owned), token, until, value };
         state.passes.insert(client, pass);
         Ok(())
+    }
+
+    /// Ends the passes of tokens that are revoked, for as long as the node runs.
+    pub async fn follow_revocations(&self, site: &Site) {
+        if site.ports.tokens == crate::TokenPolicy::Ignored {
+            return;
+        }
+        let all = Prefix::new(REVOCATIONS).expect("shorter than a key");
+        let watch = Watch::new(site.store.clone(), all.into(), |_, item| item.map(drop));
+        let mut watch = watch.consistency(Consistency::Stale);
+        loop {
+            watch.changed().await;
+            for (origin, token) in self.tokens() {
+                let checked = (site.check_token)(origin, token.0.clone()).await;
+                if checked.is_err_and(|error| error.code == ErrorCode::Unauthorized) {
+                    let ended = Some((origin, token));
+                    lock(&self.state).passes.retain(|_, pass| pass.token != ended);
+                }
+            }
+        }
+    }
+
+    fn tokens(&self) -> Vec<(Origin, ShownToken)> {
+        let (state, now) = (lock(&self.state), Instant::now());
+        let valid = state.passes.values().filter(|pass| pass.until > now);
+        valid.filter_map(|pass| pass.token.clone()).collect()
     }
 
     /// The team with which a client was admitted last.

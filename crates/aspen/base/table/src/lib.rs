@@ -16,7 +16,9 @@
 //! has read has changed; reading a damaged row by its key fails, while scans and watches skip and log it.
 
 mod any_store;
+mod audit;
 mod column;
+mod credentials;
 mod key;
 pub mod limits;
 pub mod requests;
@@ -27,7 +29,9 @@ mod update;
 mod watch;
 
 pub use any_store::AnyStore;
+pub use audit::{AUDIT, AuditLine};
 pub use column::Column;
+pub use credentials::end_credentials;
 pub use key::{Hex, KeyPart, KeyWriter, Only, RowKey, StartsWith};
 pub use scan::{Change, Page, Scan, count_damaged};
 pub use table::{AnyTable, Digest, PartRole, Row, Table, check_tables};

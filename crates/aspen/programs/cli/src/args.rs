@@ -16,6 +16,7 @@ const GLOBAL: &str = "Global options";
 const EXAMPLES: &str = "\
 Examples:
   aspen-node dev                          start a local cluster; this tool finds it by itself
+  aspen-cli login aspen-login-...         or use a cluster that you have a login for
   aspen-cli kv set greeting hello
   aspen-cli kv get greeting
   aspen-cli --json cluster status
@@ -32,11 +33,15 @@ Results go to stdout, notes and errors to stderr.";
     after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"),
 )]
 pub(crate) struct Cli {
-    /// The cluster: a ticket's text, or a file that only you can read with a ticket in it. Default: the
-    /// development cluster or the installed node of this machine.
+    /// The cluster: a ticket or a login, or a file with one that only you can read. Default: the development
+    /// cluster or the installed node of this machine, or else your current context.
     #[arg(long, env = "ASPEN_TICKET", global = true, hide_env_values = true)]
     #[arg(help_heading = GLOBAL)]
     pub(crate) ticket: Option<String>,
+
+    /// Use this context instead of the current one. Stands before the command.
+    #[arg(long, env = "ASPEN_CONTEXT", value_name = "NAME", help_heading = GLOBAL)]
+    pub(crate) context: Option<String>,
 
     /// Capability token to send with each request: its text, or a file that only you can read with
     /// it. Stands before the command, as some commands have a --token of their own.

@@ -6,6 +6,7 @@ mod barrier;
 mod ci;
 mod cluster;
 pub(crate) mod completions;
+pub(crate) mod context;
 mod counter;
 mod dns;
 mod election;
@@ -18,6 +19,7 @@ mod job;
 mod kv;
 mod lease;
 mod lock;
+mod login;
 pub(crate) mod mesh;
 mod patch;
 mod pki;
@@ -39,12 +41,12 @@ mod table;
 pub(crate) mod token;
 mod top;
 mod transit;
+mod user;
 pub(crate) mod worker;
 
 use std::path::PathBuf;
 
-use aspen_api::ClusterTicket;
-use aspen_client::Client;
+use aspen_client::{Client, Target};
 use clap::Subcommand;
 use net_console::Shell;
 
@@ -85,6 +87,9 @@ use crate::outcome::{Failure, Outcome};
 pub(crate) enum Command {
     #[command(flatten)]
     OfCluster(OfCluster),
+    /// List the clusters that you have logged in to, and switch between them.
+    #[command(subcommand)]
+    Context(context::ContextCommand),
     /// Print a script that completes this tool's commands in a shell.
     #[command(after_help = "\
 Examples, each a line for the file that the shell reads when it starts:
@@ -143,13 +148,13 @@ pub(crate) enum OfCluster {
     /// Queues: each item goes to one worker.
     #[command(subcommand)]
     Queue(QueueCommand),
-    /// Submit, schedule and inspect jobs: work that completes, even if its worker dies.
+    /// Submit, schedule and inspect jobs: work that completes even if its worker dies.
     #[command(subcommand)]
     Job(Box<JobCommand>),
     /// Run jobs on this machine.
     #[command(subcommand)]
     Worker(WorkerCommand),
-    /// Start a webhook, a job or a plugin when keys, members, jobs, blobs or logs change.
+    /// Start a webhook, a job or a plugin when keys, jobs, blobs or logs change.
     #[command(subcommand)]
     Hook(HookCommand),
     /// Host git repositories, and log in to them.
@@ -199,7 +204,7 @@ pub(crate) enum OfCluster {
     Backup(backup::BackupArguments),
     /// Inspect and change the cluster.
     Cluster(ClusterArguments),
-    /// Watch the cluster live: members, rates, latencies, holders of locks, queues and services.
+    /// Watch the cluster live: members, rates, latencies, locks, queues and services.
     #[command(after_help = "\
 Examples:
   aspen-cli top
@@ -207,9 +212,19 @@ Examples:
   aspen-cli top --once | grep SILENT
   aspen-cli --json top | jq .writes_per_second")]
     Top(TopArguments),
-    /// Create, inspect, delegate and revoke access tokens, and manage the keys that sign them.
+    /// Create, list, renew and revoke access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Add, list and remove people.
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Save a login for later commands, and set up git.
+    Login(login::LoginArguments),
+    /// Show your name and your rights.
+    #[command(
+        after_help = "Examples:\n  aspen-cli whoami\n  aspen-cli --token billing.token whoami"
+    )]
+    Whoami,
 }
 
 /// Whether a command sends the token of `repo login` if it is given no other.
@@ -257,6 +272,9 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Mesh(_)
         | OfCluster::Table(_)
         | OfCluster::Top(_)
+        | OfCluster::User(_)
+        | OfCluster::Login(_)
+        | OfCluster::Whoami
         | OfCluster::Token(_) => Ok(()),
     }
 }
@@ -264,10 +282,11 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
 /// Runs one command on the cluster that a ticket names.
 pub(crate) async fn run(
     client: &Client,
-    ticket: &ClusterTicket,
+    target: &Target,
     token: &TokenSource,
     command: OfCluster,
 ) -> Result<Outcome, Failure> {
+    let ticket = &target.ticket;
     let outcome = match command {
         OfCluster::Kv(arguments) => kv::run(client, ticket, arguments).await,
         OfCluster::Lease(command) => lease::run(client, command).await,
@@ -303,6 +322,9 @@ pub(crate) async fn run(
         OfCluster::Table(command) => table::run(client, command).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
         OfCluster::Token(command) => token::run(client, command).await,
+        OfCluster::User(command) => user::run(client, command).await,
+        OfCluster::Login(arguments) => login::login(client, target, token, arguments).await,
+        OfCluster::Whoami => login::whoami(client, target, token).await,
     };
     outcome.map(Outcome::of_named)
 }

@@ -6,6 +6,7 @@
 mod args;
 mod commands;
 mod dates;
+mod help;
 mod input;
 mod options;
 mod outcome;
@@ -14,6 +15,7 @@ mod token;
 mod values;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use aspen_auth::Token;
 use aspen_client::{Client, ClientOptions};
@@ -25,7 +27,7 @@ use net_commands::{Printer, usage_failure};
 use crate::args::Cli;
 use crate::commands::forge::saved::TokenFile;
 use crate::commands::mesh::words;
-use crate::commands::{Command, OfCluster, TokenCommand, TokenSource};
+use crate::commands::{Command, OfCluster, TokenSource};
 use crate::outcome::{Exit, Failure, Outcome};
 use crate::ticket::TicketSource;
 
@@ -63,17 +65,26 @@ fn suggest(mut error: clap::Error) -> clap::Error {
 
 /// The parsed command line, and the source of the ticket.
 fn parse() -> Result<(Cli, TicketSource), clap::Error> {
-    let matches = words::help(Cli::command()).try_get_matches().map_err(suggest)?;
+    let matches = help::command().try_get_matches().map_err(suggest)?;
     let source = match matches.value_source("ticket") {
         Some(ValueSource::EnvVariable) => TicketSource::Environment,
         _ => TicketSource::Flag,
     };
-    Ok((Cli::from_arg_matches(&matches)?, source))
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    if matches.value_source("context") == Some(ValueSource::CommandLine)
+        && cli.ticket.take().is_some()
+        && source == TicketSource::Flag
+    {
+        return Err(Cli::command()
+            .error(ErrorKind::ArgumentConflict, "give --context or --ticket, not both"));
+    }
+    Ok((cli, source))
 }
 
 fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
     let command = match cli.command {
         Command::OfCluster(command) => command,
+        Command::Context(command) => return commands::context::run(command),
         Command::Completions { shell } => {
             return Ok(commands::completions::script(shell, &mut words::help(Cli::command())));
         }
@@ -82,8 +93,10 @@ fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
         }
     };
     commands::check(&command)?;
-    if let OfCluster::Token(TokenCommand::Offline(command)) = &command {
-        return commands::token::offline(command);
+    if let OfCluster::Token(command) = &command
+        && let Some(outcome) = command.offline()
+    {
+        return outcome;
     }
     if let OfCluster::Ci(arguments) = &command
         && let Some(outcome) = arguments.offline()
@@ -99,46 +112,74 @@ fn run(mut cli: Cli, named_by: TicketSource) -> Result<Outcome, Failure> {
     {
         return runtime.block_on(arguments.run(None));
     }
-    if let OfCluster::Repo(command) = &command {
-        cli.ticket = command.ticket().or(cli.ticket);
+    match &command {
+        OfCluster::Repo(command) => cli.ticket = command.ticket().or(cli.ticket),
+        OfCluster::Login(arguments) => {
+            if let Some(login) = arguments.text()? {
+                (cli.ticket, cli.token) = (Some(login), None);
+            }
+        }
+        _ => {}
     }
-    let token = cli.token.as_deref().filter(|given| !given.trim().is_empty());
-    let token = token.map(|given| token::token_from("--token", given)).transpose()?;
-    let ticket = ticket::find(cli.ticket.as_deref(), named_by)?;
-    let token = match &command {
-        OfCluster::Repo(command) => command.piped_token()?.or(token),
-        _ => token,
-    };
-    let mut source = TokenSource::new(token.as_ref().map(Token::to_text), cli.ticket.as_deref());
-    source.given_in = cli.token.as_deref().map(|given| given.trim().into());
-    let file = TokenFile::of(&ticket.cluster_id);
-    let file = file.filter(|_| token.is_none() && commands::uses_saved_token(&command));
-    let saved = file.as_ref().map(TokenFile::read).transpose()?.flatten();
-    let file = file.filter(|_| saved.is_some());
-    let options = ClientOptions {
-        deadline: cli.timeout,
-        token: token.or(saved).map(|token| token.record().clone()),
-        ..ClientOptions::default()
-    };
-    let is_json = cli.json;
-    runtime.block_on(async {
-        let client = Client::connect(&ticket, options)
+    let Cli { ticket, context, token, timeout, json, .. } = cli;
+    runtime.block_on(
+        Connection { ticket, context, token, named_by, timeout, is_json: json }.run(command),
+    )
+}
+
+/// The global options that say which cluster is asked, and by whom.
+struct Connection {
+    ticket: Option<String>,
+    context: Option<String>,
+    token: Option<String>,
+    named_by: TicketSource,
+    timeout: Duration,
+    is_json: bool,
+}
+
+impl Connection {
+    async fn run(self, command: OfCluster) -> Result<Outcome, Failure> {
+        let Self { ticket: given, context, token: typed, named_by, timeout, is_json } = self;
+        let token = typed.as_deref().filter(|given| !given.trim().is_empty());
+        let token = token.map(|given| token::token_from("--token", given)).transpose()?;
+        let target = ticket::find(given.as_deref(), context.as_deref(), named_by)?;
+        let token = match &command {
+            OfCluster::Repo(command) => command.piped_token()?.or(token),
+            _ => token,
+        };
+        let in_context = target.context.as_ref().filter(|_| token.is_none());
+        let token = token.or(target.token.clone());
+        let mut source = TokenSource::new(token.as_ref().map(Token::to_text), given.as_deref());
+        let in_file = target.context.as_ref().map(|context| context.file().to_owned());
+        source.given_in = typed.as_deref().map(|given| given.trim().into()).or(in_file);
+        let file = TokenFile::of(&target.ticket.cluster_id);
+        let file = file.filter(|_| token.is_none() && commands::uses_saved_token(&command));
+        let saved = file.as_ref().map(TokenFile::read).transpose()?.flatten();
+        let file = file.filter(|_| saved.is_some());
+        let token = token.or(saved).map(|token| token.record().clone());
+        let options = ClientOptions { deadline: timeout, token, ..ClientOptions::default() };
+        let client = Client::connect(&target.ticket, options)
             .map_err(|error| Failure::not_connected(error.to_string()))?;
-        let given = cli.ticket;
-        client.follow_ticket(&ticket, move || ticket::find(given.as_deref(), named_by).ok());
+        let find =
+            move || Some(ticket::find(given.as_deref(), context.as_deref(), named_by).ok()?.ticket);
+        client.follow_ticket(&target.ticket, find);
         let outcome = async {
             if commands::shows_log_times(&command, is_json) {
                 dates::read_clocks(&client).await?;
             }
-            commands::run(&client, &ticket, &source, command).await
+            commands::run(&client, &target, &source, command).await
         };
         let outcome = outcome.await;
-        client.shutdown().await;
-        match file {
-            Some(file) => outcome.map_err(|failure| file.explain(failure)),
-            None => outcome,
+        if let (Some(context), Ok(_)) = (in_context, &outcome) {
+            commands::context::refresh(&client, context, &target).await;
         }
-    })
+        client.shutdown().await;
+        outcome.map_err(|failure| match (file, in_context) {
+            (Some(file), _) => file.explain(failure),
+            (None, Some(context)) => commands::context::explain(context, failure),
+            (None, None) => failure,
+        })
+    }
 }
 
 /// Help and version are results; anything else is a usage error, in JSON if that was asked for.

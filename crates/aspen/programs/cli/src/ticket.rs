@@ -1,7 +1,6 @@
 //! Which cluster is meant.
 
-use aspen_api::ClusterTicket;
-use aspen_client::{TicketFileError, read_local_ticket, ticket_from};
+use aspen_client::{Target, TicketFileError};
 
 use crate::outcome::{Exit, Failure};
 
@@ -14,18 +13,17 @@ pub(crate) enum TicketSource {
     Environment,
 }
 
-/// The ticket that was given, as text or as a file, or else that of this machine's development cluster or
-/// service.
-pub(crate) fn find(given: Option<&str>, source: TicketSource) -> Result<ClusterTicket, Failure> {
-    if let Some(given) = given.filter(|given| !given.trim().is_empty()) {
-        return ticket_from(given).map_err(|error| unusable(&error, source));
-    }
-    let found = read_local_ticket().map_err(|error| unusable(&error, source))?;
-    found.ok_or_else(|| {
+/// The cluster that the user has named, or else that of this machine or of the current context.
+pub(crate) fn find(
+    given: Option<&str>,
+    context: Option<&str>,
+    source: TicketSource,
+) -> Result<Target, Failure> {
+    Target::find(given, context).map_err(|error| unusable(&error, source))?.ok_or_else(|| {
         Failure::not_connected(
-            "no cluster to talk to: no node runs on this machine. Start a development cluster with \"aspen-node \
-             dev\", or the installed node with \"sudo systemctl start aspen\", or name a cluster with --ticket or \
-             ASPEN_TICKET",
+            "no cluster to talk to: no node runs on this machine. Log in with \"aspen-cli login\", start a \
+             development cluster with \"aspen-node dev\" or the installed node with \"sudo systemctl start aspen\", \
+             or name a cluster with --ticket or ASPEN_TICKET",
         )
     })
 }
@@ -39,6 +37,7 @@ fn unusable(error: &TicketFileError, source: TicketSource) -> Failure {
         TicketFileError::Text(_) | TicketFileError::Neither { .. } => {
             Failure::usage(format!("{name}: {error}"))
         }
+        TicketFileError::NoContext { .. } => Failure::usage(error.to_string()),
         TicketFileError::NotInGroup { .. } => {
             Failure { exit: Exit::Denied, code: "FORBIDDEN", message: error.to_string() }
         }

@@ -8,6 +8,7 @@ use net_console::Shell;
 use crate::dev::DevArguments;
 use crate::recover::RecoverArguments;
 use crate::settings::NodeArguments;
+use crate::setup::{InitArguments, JoinArguments};
 
 /// A node of an Aspen cluster.
 #[derive(Debug, Parser)]
@@ -18,9 +19,10 @@ use crate::settings::NodeArguments;
     after_help = "\
 Examples:
   aspen-node dev                                   a test cluster of three nodes, until Ctrl-C
-  aspen-node --data-dir ./node-1                   a cluster of one node
-  aspen-node --data-dir ./node-2 --ticket ./node-1/cluster-ticket.txt
-                                                   a second node, which you then add
+  aspen-node init --host 192.0.2.10                the first machine of a cluster, with tokens and TLS
+  aspen-node join aspen-invite-...                 each other machine
+  aspen-node                                       start that node again
+  aspen-node --data-dir ./node-1                   a cluster of one node, without tokens
 
 Flags win over environment variables, variables over the settings file. Exit codes: 0 stopped
 normally, 2 invalid settings, 1 any other error."
@@ -35,6 +37,8 @@ pub(crate) struct Arguments {
 /// What to do instead of running one node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    Init(Box<InitArguments>),
+    Join(Box<JoinArguments>),
     Dev(DevArguments),
     Recover(RecoverArguments),
     /// Print a completion script for your shell

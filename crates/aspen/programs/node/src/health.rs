@@ -44,7 +44,7 @@ pub(crate) fn options(
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
     let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
     let (asked, named, tables) = (node.clone(), node.clone(), site.tables.clone());
-    let lives: Vec<(i64, i64)> = tls.iter().flat_map(|tls| tls.chain()).filter_map(life).collect();
+    let tls = tls.cloned();
     let faults = move || {
         let store = asked.health().reasons.into_iter().map(|reason| fault("store", reason));
         let systems = services
@@ -52,8 +52,7 @@ pub(crate) fn options(
             .into_iter()
             .map(|reason| fault(reason.text.clone().split(':').next().unwrap_or_default(), reason));
         let now = (asked.wall().0 / 1_000) as i64;
-        let certificate =
-            lives.iter().filter_map(|life| ending(*life, now)).max_by_key(|it| it.status);
+        let certificate = tls.as_ref().and_then(|tls| of_certificates(&tls.chain(), now));
         store.chain(systems).chain(certificate).collect()
     };
     let is_of_rows = move |name: &str| {
@@ -74,6 +73,14 @@ fn fault(system: &str, reason: HealthReason) -> Fault {
     Fault::new(status, system, reason.text)
 }
 
+fn of_certificates(chain: &[Vec<u8>], now: i64) -> Option<Fault> {
+    if chain.is_empty() {
+        let text = "its ports have no TLS certificate yet. Its log says why the cluster signs none";
+        return Some(Fault::new(Status::Unhealthy, "tls", text));
+    }
+    chain.iter().filter_map(|der| ending(life(der)?, now)).max_by_key(|it| it.status)
+}
+
 /// The first and the last second of a certificate.
 fn life(der: &[u8]) -> Option<(i64, i64)> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
@@ -87,7 +94,9 @@ fn ending((begins, ends): (i64, i64), now: i64) -> Option<Fault> {
         left if left >= RENEWAL_SECONDS.min((ends - begins) / 3) => return None,
         left => (Status::Degraded, format!("expires in {}", net_console::age(left.unsigned_abs()))),
     };
-    let text = format!("its TLS certificate {state}. Replace the file, and restart the node");
+    let text = format!(
+        "its TLS certificate {state}. Replace the file. With --cluster-tls, see the node's log"
+    );
     Some(Fault::new(status, "tls", text))
 }
 

@@ -10,10 +10,24 @@ use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;
 use net_blobs::{Access, Credentials, StorageOptions, Teams};
 use net_host::health::Monitor;
-use net_host::{Host, HostError, HostOptions};
+use net_host::{Host, HostError, HostOptions, MeshKey};
 use net_node::NodeId;
 
 use crate::{counter, health, maintenance};
+
+/// The services of the mesh that answer guests. Each of them asks for a token, or for a pass that a token has
+/// given.
+pub(crate) const GUEST_SERVICES: &[&str] = &[
+    "aspen",
+    "net.activity",
+    "net.blobs",
+    "net.daemons",
+    "net.health",
+    "net.inspect",
+    "net.logs",
+    "net.overview",
+    "net.storage",
+];
 
 /// The clients that were let in.
 #[derive(Clone, Default)]
@@ -25,9 +39,12 @@ pub(crate) struct Clients {
 impl Clients {
     /// The services that let clients in.
     pub(crate) fn part(&self, site: &Site) -> Part {
+        let mesh = site.mesh.clone();
+        let admin_key = Box::new(move || MeshKey::of(&mesh).0);
         aspen_blobs::part(site, self.blobs.clone())
-            .and(LogService { clients: self.logs.clone() })
-            .tables(&[&aspen_logs::NAMES, &aspen_logs::MEMBER_CHANGES, &crate::members::LEAVING])
+            .and(LogService { clients: self.logs.clone(), admin_key })
+            .work(self.logs.clone().follow_revocations(site.clone()))
+            .tables(&[&aspen_logs::NAMES, &crate::members::LEAVING])
     }
 }
 

@@ -44,7 +44,9 @@ pub(crate) struct HttpSettings {
     /// Whether the node takes a free port if another program has this one.
     pub(crate) may_move: bool,
     pub(crate) tls: Option<Tls>,
-    /// Names of this machine that clients may use without TLS.
+    /// Whether the cluster's authority signs the certificate.
+    pub(crate) is_signed_by_cluster: bool,
+    /// Names of this machine that clients may use without TLS, or that the cluster's certificate has.
     pub(crate) names: Vec<String>,
     /// The limit of known clients at each port, if the user has set one.
     pub(crate) max_connections: Option<usize>,

@@ -92,6 +92,27 @@ impl Identity {
         if has(folder, KEY_FILE)? { Ok(()) } else { Err(IdentityError::Absent) }
     }
 
+    /// Whether a node has started in a folder. A `join` that has failed leaves only a key.
+    pub(crate) fn has_started(folder: &Path) -> Result<bool, IdentityError> {
+        has(folder, ID_FILE)
+    }
+
+    /// The key of the node in a folder, which is created if there is none.
+    pub(crate) fn key(folder: &Path) -> Result<EntityKeypair, IdentityError> {
+        Ok(net_crypto::load_or_create(&folder.join(KEY_FILE), random)?.keypair)
+    }
+
+    /// Has the next start begin a cluster, in a folder in which no node has started.
+    pub(crate) fn begin_cluster(folder: &Path) -> Result<(), IdentityError> {
+        write(folder, FORMING_FILE, "")
+    }
+
+    /// The mesh secrets in a folder.
+    pub(crate) fn secrets(folder: &Path) -> Result<MeshSecrets, IdentityError> {
+        let lines = read(folder, SECRET_FILE)?.and_then(|text| text.parse().ok());
+        lines.and_then(|lines| read_secrets(&lines)).ok_or(IdentityError::Damaged(SECRET_FILE))
+    }
+
     /// The identity in `folder`, completed by what the settings say.
     ///
     /// A new folder begins a cluster unless the node `joins` one.

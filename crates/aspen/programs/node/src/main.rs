@@ -7,12 +7,15 @@
 mod address;
 mod arguments;
 mod auth;
+mod certificates;
 mod counter;
 mod dev;
 mod health;
 mod host;
 mod http;
 mod identity;
+mod invitations;
+mod joining;
 mod machine;
 mod maintenance;
 mod members;
@@ -23,6 +26,7 @@ mod restore;
 mod run_error;
 mod settings;
 mod settings_file;
+mod setup;
 mod status;
 mod systems;
 mod tables;
@@ -37,11 +41,13 @@ use clap::{CommandFactory, Parser};
 use net_node::StopSignals;
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::signal::unix::{SignalKind, signal};
 
 use arguments::{Arguments, Command};
 use parts::Parts;
 use run_error::RunError;
 use settings::Settings;
+use setup::Setup;
 
 /// A request allocates many small parts of messages, rows and tasks: the system's allocator
 /// takes a tenth of its processor time.
@@ -60,6 +66,8 @@ fn main() -> ExitCode {
     let default = match arguments.command {
         // Each request that is refused is an error to s3s.
         None => "info,openraft=warn,s3s=off,h2=off",
+        // What the user must do next is not to drown in the log.
+        Some(Command::Init(_) | Command::Join(_)) => "warn,openraft=error,s3s=off,h2=off",
         Some(Command::Dev(_)) => "error",
         Some(Command::Recover(_)) => "info",
         Some(Command::Completions { .. } | Command::ManPages { .. }) => "error",
@@ -77,23 +85,40 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Some(Command::ManPages { folder }) => return write_man_pages(&folder),
+        Some(Command::Init(_)) => return set_up(setup::init()),
+        Some(Command::Join(arguments)) => return set_up(setup::join(arguments.invitation)),
         None => {}
     }
     stop_with_parent();
-    let settings = match Settings::read(std::env::args_os().collect()) {
-        Ok(settings) => settings,
+    match Settings::read(std::env::args_os().collect()) {
+        Ok(settings) => serve(settings, None),
         Err(error) => {
             tracing::error!("{error}");
-            return ExitCode::from(2);
+            ExitCode::from(2)
         }
-    };
+    }
+}
+
+/// Prepares a node, and has it run: as the machine's service, or in this process.
+fn set_up(prepare: impl Future<Output = Result<Setup, RunError>>) -> ExitCode {
+    match on_one_thread(prepare) {
+        Some(Ok(setup)) if setup.is_service() => ended(on_one_thread(setup.start_service())),
+        Some(Ok(setup)) => match setup.settings() {
+            Ok(settings) => serve(settings, Some(setup)),
+            Err(error) => ended(Some(Err(error))),
+        },
+        failed => ended(failed.map(|failed| failed.map(drop))),
+    }
+}
+
+fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
     let Some(pool) = runtime(
         Builder::new_multi_thread().worker_threads(pool_threads()).thread_name("aspen-pool"),
     ) else {
         return ExitCode::FAILURE;
     };
     ended(on_one_thread(async move {
-        let end = run(settings, pool.handle().clone()).await;
+        let end = run(settings, setup, pool.handle().clone()).await;
         // It ends first, since its tasks may use sockets and timers of this thread.
         let _ = tokio::task::spawn_blocking(|| pool.shutdown_timeout(LAST_WORK)).await;
         end
@@ -126,7 +151,7 @@ fn ended(end: Option<Result<(), RunError>>) -> ExitCode {
         Some(Err(error)) => {
             tracing::error!("{error}{}", error.advice());
             match error {
-                RunError::Settings(_) => ExitCode::from(2),
+                RunError::Settings(_) | RunError::Setup(_) => ExitCode::from(2),
                 _ => ExitCode::FAILURE,
             }
         }
@@ -158,20 +183,33 @@ fn on_one_thread<T>(work: impl Future<Output = T>) -> Option<T> {
     Some(done)
 }
 
-async fn run(settings: Settings, pool: Handle) -> Result<(), RunError> {
+async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(), RunError> {
     // Listened to before anybody can know that the node runs.
-    let mut signals = StopSignals::listen().map_err(RunError::Signal)?;
+    let mut signals = StopSignals::listen_without_hangup().map_err(RunError::Signal)?;
+    // SIGHUP asks for the certificates to be read again. The handler stays when this is dropped.
+    drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
     let parts = tokio::select! {
         biased;
         parts = Parts::start(settings, pool) => parts?,
         // The data written so far is in the same state as after a crash.
         () = signals.recv() => return Ok(()),
     };
-    // A service manager waits for this, so that clients find the node once it has started the service.
-    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        tracing::warn!("cannot tell the service manager that the node is ready: {error}");
-    }
-    let end = parts.wait_for_end(&mut signals).await;
+    let begin = async {
+        parts.join().await?;
+        // A service manager waits for this, so that clients find the node once it has started the service.
+        if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+            tracing::warn!("cannot tell the service manager that the node is ready: {error}");
+        }
+        if let Some(setup) = setup {
+            setup.finish().await?;
+        }
+        std::future::pending().await
+    };
+    let end = tokio::select! {
+        biased;
+        failed = begin => failed,
+        end = parts.wait_for_end(&mut signals) => end,
+    };
     parts.stop().await;
     end
 }

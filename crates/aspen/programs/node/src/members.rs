@@ -9,15 +9,15 @@
 //! found nothing that depends on the members that leave.
 
 mod removal;
+mod voters;
 
 use std::sync::{Arc, OnceLock};
 
 use aspen_api::cluster::{ClusterMember, ClusterStateResult};
 use aspen_api::kv::Consistency;
 use aspen_api::service::{BoxFuture, Caller};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore};
+use aspen_api::{ApiError, ErrorCode};
 use aspen_cluster::{ClusterNode, MemberGuard, Proposal};
-use aspen_logs::{MEMBER_CHANGES, MemberChange};
 use aspen_table::{AnyStore, Hex, Table, Update};
 use bytes::Bytes;
 use net_host::health::Monitor;
@@ -26,7 +26,6 @@ use net_reconcile::{Membership, Reconciler};
 use tokio::sync::Mutex;
 
 use self::removal::Removal;
-use crate::identity::random;
 use crate::status::ClusterAccess;
 
 /// An empty row for each member that is being removed, by its node id.
@@ -119,41 +118,15 @@ impl MemberGuard for Guard {
         change: BoxFuture<'a, Changed>,
     ) -> BoxFuture<'a, Changed> {
         Box::pin(async move {
-            let node = &self.member()?.node;
-            let by = match &caller.token {
-                Some(token) => node.verify_token(caller.origin, token.0.clone()).await.ok(),
-                None => None,
-            };
             // The line comes first, since a leader that removes itself writes nothing afterwards.
-            let key = record(node, by.map(|token| token.holder).unwrap_or_default(), what).await?;
+            let retraction = self.member()?.node.note_change(caller, what).await?;
             let changed = change.await;
             if changed.as_ref().is_err_and(|error| error.code != ErrorCode::Timeout) {
-                let _ = node.store().write(vec![MEMBER_CHANGES.delete(&key)?]).await;
+                retraction.await;
             }
             changed
         })
     }
-}
-
-/// Writes a line of the audit, and returns its key.
-pub(crate) async fn record(
-    node: &ClusterNode,
-    mut by: String,
-    mut what: String,
-) -> Result<(Hex, Hex), ApiError> {
-    by.truncate(by.floor_char_boundary(1_024));
-    what.truncate(what.floor_char_boundary(4_096));
-    let number = random().iter().take(8).fold(0, |all, byte| all << 8 | u64::from(*byte));
-    let key = (Hex(node.applied().map_or(0, |entry| entry.index)), Hex(number));
-    let line = MemberChange { at_ms: node.wall().0, by, what };
-    match node.store().write(vec![MEMBER_CHANGES.set(&key, &line)?]).await {
-        // New members are the way out of full disks.
-        Err(error) if error.code == ErrorCode::DiskFull => {
-            tracing::warn!(?line, "the disks have no room for this line of the audit");
-        }
-        written => drop(written?),
-    }
-    Ok(key)
 }
 
 impl Member {

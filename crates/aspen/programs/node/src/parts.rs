@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_api::ClusterTicket;
 use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
 use aspen_cluster::disk::{Disk, FolderLock, FsDisk, MemoryDisk, Room, is_full};
 use aspen_cluster::{
@@ -16,7 +17,7 @@ use aspen_cluster::{
 };
 use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
 use aspen_kv::Intercepted;
-use aspen_part::{AnyStore, InvalidSetting, Ports, Site, Tables, TokenPolicy};
+use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables, TokenPolicy};
 use net_backup::Rebuild;
 use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
@@ -36,8 +37,8 @@ use crate::address::{reachable, route_out};
 use crate::host::{self, Clients};
 use crate::http::{self, HttpSettings};
 use crate::identity::{Identity, random};
+use crate::invitations::Invitations;
 use crate::machine::{self, Machines};
-use crate::maintenance;
 use crate::members::{Guard, Member};
 use crate::protected::Protected;
 use crate::restore;
@@ -45,6 +46,7 @@ use crate::run_error::RunError;
 use crate::settings::{Settings, SettingsError, StorageBackend};
 use crate::status::{self, Cluster, ClusterAccess, StatusService};
 use crate::ticket_file::TicketFile;
+use crate::{certificates, joining, maintenance};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
@@ -84,13 +86,17 @@ pub(crate) struct Parts {
     moving: Option<JoinHandle<()>>,
     // 10. Remembering what the members' machines are called.
     naming: JoinHandle<()>,
+    /// What an invited node needs until it is a member.
+    joining: Option<(Site, ClusterTicket)>,
 }
 
 impl Parts {
     /// Starts every part. A folder that was never used becomes a cluster of one node at once,
     /// unless the settings name others to join.
-    pub(crate) async fn start(settings: Settings, pool: Handle) -> Result<Self, RunError> {
+    pub(crate) async fn start(mut settings: Settings, pool: Handle) -> Result<Self, RunError> {
         Self::outlive_file_limits()?;
+        let invited = joining::ticket(&settings.data_dir)?;
+        settings.ticket = invited.clone().or(settings.ticket);
         let mut doors = doors(&settings.http)?.on(pool.clone());
         let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
@@ -98,7 +104,7 @@ impl Parts {
         let root_token = settings.tokens.write_root_token(&identity.keypair);
         root_token.map_err(RunError::RootToken)?;
         let known = Identity::known_address(&folder)?;
-        let mesh = bind(known, &identity, settings.bind)?;
+        let mesh = bind(known, &identity, &settings)?;
         let port_file = settings.data_dir.join("gateway-port");
         let ports = settings.maps_port.then(|| PortMap::keep(&mesh, port_file));
         let machine = machine::watch(&settings.machine, &folder, &mesh);
@@ -108,7 +114,7 @@ impl Parts {
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let backup =
             rebuild.as_ref().filter(|_| identity.is_forming).map(|it| restore::rows(it, &pool));
-        let disk = NodeDisk { disk, has_run: known.is_some(), backup };
+        let disk = NodeDisk { disk, has_run: known.is_some(), backup, invited: invited.clone() };
         let machines = Machines::of(&mesh, &folder);
         let guard = Arc::new(Guard::default());
         let node = start_node(&settings, &identity, (&machines, &guard), &mesh, addr, disk).await?;
@@ -124,6 +130,7 @@ impl Parts {
         let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
         all.part.join(clients.part(&site));
         all.part.join(crate::tables::part(&site));
+        all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
         let WebPart { part, pages: part_pages, doors: part_doors } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
@@ -170,6 +177,8 @@ impl Parts {
         for task in part.work {
             work.spawn_on(task, &site.pool);
         }
+        work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
+        work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
         work.spawn(node.clone().follow_revocations());
@@ -180,7 +189,10 @@ impl Parts {
             node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
             %http, initialized = node.is_initialized(), "serving"
         );
-        say_what_it_is_in(&node, &folder, is_empty);
+        let joining = invited.map(|ticket| (site, ticket));
+        if joining.is_none() {
+            say_what_it_is_in(&node, &folder, is_empty);
+        }
         Ok(Self {
             mesh,
             ports,
@@ -194,7 +206,14 @@ impl Parts {
             ticket,
             moving,
             naming,
+            joining,
         })
+    }
+
+    /// Returns once an invited node is a member, and at once for other nodes.
+    pub(crate) async fn join(&self) -> Result<(), RunError> {
+        let Some((site, ticket)) = &self.joining else { return Ok(()) };
+        joining::enter(site, &self.node, ticket).await
     }
 
     /// Handles SIGXFSZ, so that a file which reaches the limit of its size is an error, handled like a
@@ -292,11 +311,14 @@ fn open_folder(
 fn bind(
     known: Option<SocketAddr>,
     identity: &Identity,
-    asked: SocketAddr,
+    settings: &Settings,
 ) -> Result<MeshNode, RunError> {
+    // Elsewhere a caller without a token may do everything.
+    let guest_services = if settings.tokens.is_required { host::GUEST_SERVICES } else { &[] };
+    let asked = settings.bind;
     let open = |addr| {
         let config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
-        MeshNode::bind(MeshConfig { discovers: true, ..config })
+        MeshNode::bind(MeshConfig { discovers: true, guest_services, ..config })
     };
     let Some(known) = known.filter(|_| asked.port() == 0) else { return Ok(open(asked)?) };
     open(SocketAddr::new(asked.ip(), known.port())).map_err(|error| match &error {
@@ -474,6 +496,8 @@ struct NodeDisk {
     /// Whether a node has run with it.
     has_run: bool,
     backup: Option<BackupRows>,
+    /// The ticket of an invitation whose node is no member yet.
+    invited: Option<ClusterTicket>,
 }
 
 /// Makes a node the first member of its cluster.
@@ -495,16 +519,18 @@ async fn start_node(
     (machines, guard): (&Machines, &Arc<Guard>),
     mesh: &MeshNode,
     addr: PeerAddr,
-    NodeDisk { disk, has_run, backup }: NodeDisk,
+    NodeDisk { disk, has_run, backup, invited }: NodeDisk,
 ) -> Result<ClusterNode, RunError> {
     let (disk, has_run): (Arc<dyn Disk>, bool) = match settings.storage_backend {
         StorageBackend::Disk => (Arc::new(disk), has_run),
         StorageBackend::Inmemory => (Arc::new(MemoryDisk::new()), false),
     };
-    let (asked, callers) = (mesh.clone(), mesh.clone());
+    let (asked, callers, guests) = (mesh.clone(), mesh.clone(), mesh.clone());
     let config = ClusterConfig {
         mesh_secrets: Some(Arc::new(move || asked.secrets())),
         lacks_new_secret: Arc::new(move |caller| callers.lacks_new_secret(caller)),
+        is_guest: Arc::new(move |caller| guests.is_guest(caller)),
+        inviters: invited.map(|ticket| ticket.mesh.peers).unwrap_or_default(),
         timing: settings.timing,
         top_level: settings.top_level,
         history: settings.history,

@@ -13,17 +13,20 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 17] = [
+const PROTECTED: [(&str, &str); 20] = [
     ("__secrets:", "secret"),
-    ("_sys:issued-token/", "repo"),
+    ("_sys:issued-token/", "token"),
+    ("_sys:name/", "user"),
     ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),
     ("_sys:revoked-token/", "token revoke"),
     // These decide who can be a member, and members get the seal key.
     ("_sys:mesh-secret:", "cluster rotate-secret"),
+    ("_sys:invitation/", "cluster invite"),
+    ("_sys:invited/", "cluster invite"),
     ("_sys:expunged/", "cluster expunge"),
     // The audit, and the marks that make members hand their data over.
-    ("_sys:member-change/", "cluster"),
+    ("_sys:audit/", "audit"),
     ("_sys:leaving/", "cluster remove"),
     // Where all data is sent, and whether a restored cluster works.
     ("_sys:backup/", "backup schedule"),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::cluster::{GetHealth, HealthCheck};
+use aspen_api::service::Caller;
 use aspen_client::{Client, ClientOptions, read_ticket_file};
 use aspen_cluster::disk::{FolderLock, FsDisk};
 use aspen_cluster::{ClusterConfig, ClusterNode, recover};
@@ -16,7 +17,6 @@ use net_host::Host;
 use net_node::PeerAddr;
 
 use crate::identity::Identity;
-use crate::members;
 use crate::run_error::RunError;
 use crate::settings::Settings;
 use crate::ticket_file::TicketFile;
@@ -116,7 +116,7 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
         }
         let what = format!("recover the cluster and {} logs from this node alone", logs.len());
         let note = async {
-            while members::record(node, String::new(), what.clone()).await.is_err() {
+            while node.note_change(&Caller::process(), what.clone()).await.is_err() {
                 tokio::time::sleep(PATIENCE / 20).await;
             }
         };

@@ -58,6 +58,12 @@ pub(crate) enum RunError {
     /// The settings cannot be used.
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    /// `init` or `join` cannot work as it was typed.
+    #[error("{0}")]
+    Setup(String),
+    /// `init` or `join` has failed, and may work if it is repeated.
+    #[error("{0}")]
+    Unfinished(String),
     /// A service name is taken.
     #[error(transparent)]
     Serve(#[from] ServeError),
@@ -159,6 +165,8 @@ impl RunError {
             | Self::Host(_)
             | Self::Init(_)
             | Self::NotLost(_)
+            | Self::Setup(_)
+            | Self::Unfinished(_)
             | Self::Unconfirmed
             | Self::OlderLogs { .. }
             | Self::Ended(_)

@@ -29,11 +29,21 @@ use crate::auth::TokenSettings;
 use crate::http::{HTTP_PORT, HttpSettings};
 use crate::restore::RestoreSettings;
 use crate::systems::SystemSettings;
-use crate::{machine, settings_file};
+use crate::{certificates, machine, settings_file};
 
 /// Stands in for the highest feature level that the program understands, to try upgrades with one
 /// program.
 const TOP_LEVEL_VARIABLE: &str = "ASPEN_TEST_TOP_LEVEL";
+
+/// The settings file in a data folder.
+pub(crate) const FOLDER_SETTINGS: &str = "node.toml";
+
+/// The data folder of `init` and `join`, unless the user names another one.
+pub(crate) fn default_folder() -> Option<PathBuf> {
+    let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+    let data = folder("XDG_DATA_HOME").or_else(|| Some(folder("HOME")?.join(".local/share")))?;
+    Some(data.join("aspen/node"))
+}
 
 /// Where a node stores its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -47,7 +57,8 @@ pub(crate) enum StorageBackend {
 /// The settings of one node, each from a flag, the environment or a file.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArguments {
-    /// Read settings from this TOML file; its keys are the names of these flags.
+    /// Read settings from this TOML file; its keys are the names of these flags. The node also reads the file
+    /// node.toml of its data folder.
     #[arg(long, env = "ASPEN_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The node's number in the consensus group [default: derived from its identity]
@@ -106,14 +117,18 @@ pub(crate) struct NodeArguments {
     /// HTTP port [default: 7080, or a free port if another program uses 7080. The node logs the address.]
     #[arg(long, env = "ASPEN_HTTP_PORT", value_name = "PORT")]
     http_port: Option<u16>,
-    /// Certificate chain for HTTPS, in PEM, the node's own certificate first.
+    /// Use TLS at all TCP ports, with a certificate that the cluster signs and renews. Clients trust the output
+    /// of `aspen-cli cluster authority`. One member needs --seal-key-file
+    #[arg(long, env = "ASPEN_CLUSTER_TLS", num_args = 0..=1, default_missing_value = "true")]
+    cluster_tls: Option<bool>,
+    /// Certificate chain for HTTPS, in PEM, the node's own certificate first. It is read again when it changes.
     #[arg(long, env = "ASPEN_HTTP_TLS_CERT", value_name = "FILE")]
     http_tls_cert: Option<PathBuf>,
     /// Private key of that certificate, in PEM.
     #[arg(long, env = "ASPEN_HTTP_TLS_KEY", value_name = "FILE")]
     http_tls_key: Option<PathBuf>,
-    /// Names of this machine that HTTP and etcd clients may use without TLS, separated by commas [default:
-    /// localhost]
+    /// Names of this machine that HTTP and etcd clients may use without TLS or with --cluster-tls, separated by
+    /// commas [default: localhost]
     #[arg(long, env = "ASPEN_HTTP_NAMES", value_name = "NAME", value_delimiter = ',')]
     http_names: Option<Vec<String>>,
     /// Connections of clients with valid credentials that each TCP port keeps open. A full port closes idle
@@ -184,8 +199,8 @@ pub(crate) enum SettingsError {
     Syntax { path: PathBuf, text: String },
     /// There is no data folder.
     #[error(
-        "--data-dir is needed (or ASPEN_DATA_DIR, or data-dir in the settings file); for a cluster \
-         to try things on, run \"aspen-node dev\""
+        "--data-dir is needed (or ASPEN_DATA_DIR, or data-dir in the settings file). To begin a cluster, run \
+         \"aspen-node init\"; for a cluster to try things on, run \"aspen-node dev\""
     )]
     NoDataDir,
     /// The files of HTTPS cannot be used.
@@ -239,7 +254,7 @@ impl Settings {
     }
 
     /// Reads a command line, and completes it with the environment and the settings file.
-    pub(crate) fn read(line: Vec<OsString>) -> Result<Self, SettingsError> {
+    pub(crate) fn read(mut line: Vec<OsString>) -> Result<Self, SettingsError> {
         let command = Arguments::command();
         let mut matches = command.clone().try_get_matches_from(&line)?;
         let arguments = NodeArguments::from_arg_matches(&matches)?;
@@ -249,7 +264,19 @@ impl Settings {
             return Err(value("--ticket", "must not be empty"));
         }
         if let Some(path) = &arguments.config {
-            matches = settings_file::complete(&command, line, &matches, path)?;
+            matches = settings_file::complete(&command, &mut line, &matches, path)?;
+        }
+        // A node that `init` has begun must not lose its tokens and its TLS by a start without flags.
+        let folder = matches.get_one::<PathBuf>("data_dir").cloned().or_else(default_folder);
+        if let Some(folder) = folder.filter(|folder| folder.join(FOLDER_SETTINGS).exists()) {
+            matches = settings_file::complete(
+                &command,
+                &mut line,
+                &matches,
+                &folder.join(FOLDER_SETTINGS),
+            )?;
+            let all = NodeArguments::from_arg_matches(&matches)?;
+            return Self::resolve(NodeArguments { data_dir: Some(folder), ..all });
         }
         Self::resolve(NodeArguments::from_arg_matches(&matches)?)
     }
@@ -259,6 +286,11 @@ impl Settings {
         let ticket = all.ticket.as_deref().filter(|text| !text.trim().is_empty());
         let ticket = ticket.map(ticket_from).transpose();
         let ticket = ticket.map_err(|error| value("--ticket", error.to_string()))?;
+        if ticket.as_ref().is_some_and(ClusterTicket::is_guest) {
+            let text = "this ticket is for clients. Get an invitation with \"aspen-cli cluster invite\", or use the \
+                        file cluster-ticket.txt of a member";
+            return Err(value("--ticket", text));
+        }
         if ticket.is_some() && all.cookie.is_some() {
             return Err(value("--cookie", "the ticket brings the secret; give one of the two"));
         }
@@ -329,12 +361,25 @@ fn top_level(text: Option<&str>) -> Result<Level, SettingsError> {
 
 fn http(all: &NodeArguments) -> Result<HttpSettings, SettingsError> {
     let host = all.http_host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let is_signed_by_cluster = all.cluster_tls.unwrap_or(false);
     let tls = match (&all.http_tls_cert, &all.http_tls_key) {
+        (None, None) if is_signed_by_cluster => {
+            let file =
+                all.data_dir.as_ref().ok_or(SettingsError::NoDataDir)?.join(certificates::FILE);
+            // The cluster replaces a file that is missing or damaged.
+            Some(Tls::load(&file, &file).unwrap_or_else(|_| Tls::pending(&file, &file)))
+        }
+        _ if is_signed_by_cluster => {
+            return Err(value(
+                "--cluster-tls",
+                "set it to false to use --http-tls-cert and --http-tls-key",
+            ));
+        }
         (Some(certificate), Some(key)) => Some(Tls::load(certificate, key)?),
         (None, None) if host.is_loopback() => None,
         (None, None) => {
             let text = format!(
-                "other machines reach {host}; that needs TLS: add --http-tls-cert and --http-tls-key"
+                "other machines reach {host}; that needs TLS: add --cluster-tls, or --http-tls-cert and --http-tls-key"
             );
             return Err(value("--http-host", text));
         }
@@ -344,7 +389,14 @@ fn http(all: &NodeArguments) -> Result<HttpSettings, SettingsError> {
     let names = all.http_names.clone().unwrap_or_default();
     let addr = SocketAddr::new(host, all.http_port.unwrap_or(HTTP_PORT));
     let max_connections = all.max_connections.map(NonZeroUsize::get);
-    Ok(HttpSettings { addr, may_move: all.http_port.is_none(), tls, names, max_connections })
+    Ok(HttpSettings {
+        addr,
+        may_move: all.http_port.is_none(),
+        tls,
+        is_signed_by_cluster,
+        names,
+        max_connections,
+    })
 }
 
 fn tokens(all: &NodeArguments) -> Result<TokenSettings, SettingsError> {

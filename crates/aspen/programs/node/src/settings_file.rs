@@ -21,19 +21,19 @@ struct SettingsFile<'p> {
     flags: Vec<OsString>,
 }
 
-/// Parses a command line again, with what a settings file adds to it. `matches` is what it means without the
-/// file.
+/// Adds the entries of a settings file to a command line, and parses that again. `matches` is what the line
+/// means without the file.
 pub(crate) fn complete(
     command: &Command,
-    line: Vec<OsString>,
+    line: &mut Vec<OsString>,
     matches: &ArgMatches,
     path: &Path,
 ) -> Result<ArgMatches, SettingsError> {
     let text = std::fs::read_to_string(path)
         .map_err(|source| SettingsError::File { path: path.to_owned(), source })?;
     let file = SettingsFile::read(path, &text, command, matches)?;
-    let line = line.into_iter().chain(file.flags.iter().cloned());
-    command.clone().try_get_matches_from(line).map_err(|error| file.explain(&error))
+    line.extend(file.flags.iter().cloned());
+    command.clone().try_get_matches_from(&*line).map_err(|error| file.explain(&error))
 }
 
 impl<'p> SettingsFile<'p> {

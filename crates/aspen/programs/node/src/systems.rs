@@ -31,6 +31,7 @@ macro_rules! systems {
 
 systems! {
     aspen_coordination::part,
+    aspen_identity::part,
     aspen_mesh_secret::part,
     aspen_proxy::part,
     aspen_plugins::part,

@@ -29,6 +29,11 @@ impl TicketFile {
         Self { folder, shared: None, written: String::new() }
     }
 
+    /// The ticket that a node has written. Its data folder protects the file, whichever user owns it.
+    pub(crate) fn read(folder: &Path) -> Option<aspen_api::ClusterTicket> {
+        std::fs::read_to_string(folder.join(NAME)).ok()?.trim().parse().ok()
+    }
+
     /// Also keeps copies in `folder`, for the group of the node's user.
     pub(crate) fn shared_in(self, folder: Option<PathBuf>) -> Self {
         Self { shared: folder, ..self }

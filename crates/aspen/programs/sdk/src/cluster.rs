@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use aspen_api::cluster::GetMembers;
 use aspen_api::kv::{Item, KeyValue, Lifetime, ReadKey, ScanKeys};
-use aspen_api::{
-    ApiError, ClusterTicket, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision,
-};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision};
 use aspen_blobs::{Hold, large};
-use aspen_client::{Client, ClientOptions, Pages, read_local_ticket, ticket_from, token_from};
+use aspen_client::{Client, ClientOptions, Pages, Target, token_from};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
@@ -98,12 +96,10 @@ fn setting(given: Option<&str>, variable: &str) -> Option<String> {
     found.filter(|text| !text.trim().is_empty())
 }
 
-/// The ticket that was given, or that of a cluster on this machine.
-fn find_ticket(given: Option<&str>) -> Result<ClusterTicket, Error> {
-    if let Some(given) = setting(given, "ASPEN_TICKET") {
-        return ticket_from(&given).map_err(invalid);
-    }
-    read_local_ticket().map_err(invalid)?.ok_or_else(|| {
+/// The cluster that was given, or that of this machine or of the user's login.
+fn find_cluster(given: Option<&str>) -> Result<Target, Error> {
+    let (ticket, context) = (setting(given, "ASPEN_TICKET"), setting(None, "ASPEN_CONTEXT"));
+    Target::find(ticket.as_deref(), context.as_deref()).map_err(invalid)?.ok_or_else(|| {
         Error::new(ErrorKind::NotFound, "no cluster runs on this machine")
             .with_hint("Start a cluster with `aspen-node dev`, or pass a ticket")
     })
@@ -111,16 +107,18 @@ fn find_ticket(given: Option<&str>) -> Result<ClusterTicket, Error> {
 
 impl Cluster {
     /// Connects to a cluster: to the cluster that the ticket or `ASPEN_TICKET` names, or else to the
-    /// development cluster or the installed node of this machine. If the cluster requires access tokens, pass
-    /// one, or set `ASPEN_TOKEN`. Both are texts, or files with them that only this user can read.
+    /// development cluster or the installed node of this machine, or to the cluster of `aspen-cli login`. If it
+    /// requires access tokens, pass one, set `ASPEN_TOKEN`, or pass a login as the ticket. All are texts, or
+    /// files with them that only this user can read.
     pub async fn connect(ticket: Option<&str>, token: Option<&str>) -> Result<Self, Error> {
-        let (given, ticket) = (ticket.map(str::to_owned), find_ticket(ticket)?);
+        let (given, Target { ticket, token: of_login, .. }) =
+            (ticket.map(str::to_owned), find_cluster(ticket)?);
         let token = setting(token, "ASPEN_TOKEN").map(|given| token_from(&given));
         let token = token.transpose().map_err(|error| invalid(format!("token: {error}")))?;
-        let token = token.map(|token| token.record().clone());
+        let token = token.or(of_login).map(|token| token.record().clone());
         let options = ClientOptions { token, ..ClientOptions::default() };
         let client = Client::connect(&ticket, options).map_err(invalid)?;
-        client.follow_ticket(&ticket, move || find_ticket(given.as_deref()).ok());
+        client.follow_ticket(&ticket, move || Some(find_cluster(given.as_deref()).ok()?.ticket));
         let (runtime, is_closed) = (Handle::current(), watch::Sender::new(false));
         let cluster = Self {
             inner: Arc::new(Inner {

@@ -104,3 +104,5 @@ const _: () = assert!(SNAPSHOT_PART_BYTES + (64 << 10) < MAX_RAFT_MESSAGE_BYTES)
 const _: () = assert!(MAX_RAFT_MESSAGE_BYTES < MAX_UNARY_BODY_BYTES);
 
 const _: () = assert!(aspen_api::limits::MAX_TREE_KEY_BYTES <= net_lsm::limits::MAX_TREE_KEY_BYTES);
+/// Time for which the audit keeps a line, of about 150 bytes. A team's lines count for its share of the store.
+pub const AUDIT_LIFE: Duration = Duration::from_secs(400 * 86_400);

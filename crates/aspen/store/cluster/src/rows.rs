@@ -28,4 +28,5 @@ record! {
 }
 
 /// The tables of the cluster itself. A node lists them with the tables of its systems.
-pub const TABLES: &[&dyn AnyTable] = &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS];
+pub const TABLES: &[&dyn AnyTable] =
+    &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS, &aspen_table::AUDIT];

@@ -38,6 +38,11 @@ impl MeshSecrets {
     pub fn accepted(&self) -> impl Iterator<Item = &MeshSecret> {
         [&self.current].into_iter().chain(&self.previous)
     }
+
+    /// What guests show instead of a secret. It tells nothing about the secrets, and outlasts their changes.
+    pub fn guest_key(&self) -> MeshSecret {
+        MeshSecret::new(self.first.derive(b"net-guest-v1", b""))
+    }
 }
 
 /// The secrets as a file has them. The first line is the current one; the others are there after a change.

@@ -27,7 +27,7 @@ pub use net_daemons::run_compiler;
 use net_daemons::{DaemonHost, DaemonsError, Factory};
 use net_node::{MeshNode, NodeId, ServeError, ServeHandle, Served};
 use net_operators::Operators;
-pub use net_operators::RemainingWork;
+pub use net_operators::{MeshKey, RemainingWork};
 use net_reconcile::Reconciler;
 use net_redex::{Audit, LogsError, Storage, claim_new_mesh, mark_new_mesh};
 use net_types::lock;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net_crypto::EntityKeypair;
-use net_node::wall_clock;
-use net_node::{MeshNode, NodeId};
+use net_node::{NodeId, wall_clock};
 use net_redex::{ADMIN_LOG, Event, Log, Logs, LogsError, NOTES_LOG, Position, Settings, Tail};
 use net_wire::schema::Wire;
 use rand_core::{OsRng, RngCore};
@@ -117,8 +116,8 @@ pub struct AdminLog {
 
 impl AdminLog {
     /// Opens the log, and reads nothing yet. The mesh has `patience` for each answer.
-    pub async fn open(node: &MeshNode, logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
-        let (mesh, source) = (MeshKey::of(node), Source::open(logs, ADMIN_LOG, patience).await?);
+    pub async fn open(mesh: MeshKey, logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
+        let source = Source::open(logs, ADMIN_LOG, patience).await?;
         Ok(Self { mesh, source, admin: Admin::new(mesh) })
     }
 

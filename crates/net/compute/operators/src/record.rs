@@ -176,7 +176,7 @@ impl core::fmt::Debug for EntryId {
 
 /// What only the nodes of one mesh know: signatures cover it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct MeshKey(pub(crate) [u8; 32]);
+pub struct MeshKey(pub [u8; 32]);
 
 impl MeshKey {
     /// The key of the mesh that a node is in.

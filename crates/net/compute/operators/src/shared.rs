@@ -133,7 +133,7 @@ impl Operators {
         Arc::new(move |logs| {
             let node = node.clone();
             Box::pin(async move {
-                let mut log = AdminLog::open(&node, &logs, AUTHORITY_TIME).await?;
+                let mut log = AdminLog::open(MeshKey::of(&node), &logs, AUTHORITY_TIME).await?;
                 log.read().await?;
                 let now = wall_clock();
                 let admin = log.admin().at(now);

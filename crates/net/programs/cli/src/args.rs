@@ -208,7 +208,7 @@ Examples:
 Examples:
   net-mesh audit
   net-mesh audit --follow
-  net-mesh audit --by alice
+  net-mesh audit --who alice
   net-mesh --json audit | jq -r 'select(.effect == \"refused\").what'")]
     Audit(AuditOptions),
     /// Store tasks, memories and records that every node can read

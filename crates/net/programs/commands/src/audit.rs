@@ -23,9 +23,9 @@ pub struct AuditOptions {
     /// Wait for more until Ctrl-C
     #[arg(long, short)]
     pub follow: bool,
-    /// Show what one operator, node or machine did
+    /// Show what one person, program, node or machine did
     #[arg(long, value_name = "NAME")]
-    pub by: Option<String>,
+    pub who: Option<String>,
 }
 
 fn minutes(ms: u64) -> String {
@@ -149,6 +149,11 @@ pub struct Deed {
 }
 
 impl Deed {
+    /// The holder of a delegated token has a name such as `alice/ci`, and acts for `alice`.
+    fn is_by(&self, name: &str) -> bool {
+        self.by.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
     fn line(&self) -> (String, Value) {
         let Self { at_ms, by, what } = self;
         let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
@@ -178,7 +183,7 @@ impl Output<'_> {
 
     fn deeds_until(&mut self, at_ms: u64) {
         while let Some(deed) = self.deeds.pop_front_if(|deed| deed.at_ms <= at_ms) {
-            if self.options.by.as_ref().is_none_or(|name| *name == deed.by) {
+            if self.options.who.as_ref().is_none_or(|name| deed.is_by(name)) {
                 self.print(deed.line());
             }
         }
@@ -186,7 +191,7 @@ impl Output<'_> {
 
     fn entry(&mut self, entry: &Applied) {
         self.deeds_until(entry.at.0);
-        if self.options.by.as_ref().is_none_or(|name| is_by(entry, name, self.printer)) {
+        if self.options.who.as_ref().is_none_or(|name| is_by(entry, name, self.printer)) {
             self.print(line(entry, self.printer));
         }
     }
@@ -202,7 +207,7 @@ pub async fn run(
     let work = async {
         let logs = mesh.logs();
         let (log, notes, first) = tokio::join!(
-            AdminLog::open(&mesh.node, &logs, mesh.timeout),
+            AdminLog::open(mesh.admin_key, &logs, mesh.timeout),
             Notes::open(&logs, mesh.timeout),
             deeds()
         );

@@ -10,6 +10,7 @@ use net_health::{Names, Question, Verdict};
 use net_node::{
     CallOptions, EntityId, MeshNode, NodeId, PeerAddr, RpcError, RpcReply, ServiceName, Status,
 };
+use net_operators::MeshKey;
 use net_redex::{Gate, Logs};
 use serde_json::Value;
 
@@ -34,6 +35,8 @@ pub struct Mesh {
     pub blobs: Blobs,
     /// Names of nodes beside their ids, such as the numbers that a cluster gives to its members.
     pub names: BTreeMap<String, PeerAddr>,
+    /// What the signatures of operators cover. A command without the mesh's first secret must ask for it.
+    pub admin_key: MeshKey,
 }
 
 impl Mesh {
@@ -44,7 +47,8 @@ impl Mesh {
         // A piece may have to be copied over a slow line.
         let blobs = timeout.map_or(blobs.clone(), |time| blobs.with_timeout(time));
         let (work_time, names) = (timeout, BTreeMap::new());
-        Self { node, gate, timeout: timeout.unwrap_or(TIMEOUT), work_time, blobs, names }
+        let (timeout, admin_key) = (timeout.unwrap_or(TIMEOUT), MeshKey::of(&node));
+        Self { node, gate, timeout, work_time, blobs, names, admin_key }
     }
 
     /// The logs of the mesh, as the node finds them.

@@ -99,7 +99,8 @@ impl<'a> AdminSession<'a> {
         printer: &Printer,
     ) -> Result<Self, Failure> {
         let fail = |error| unavailable(ADMIN_LOG, error);
-        let mut log = AdminLog::open(&mesh.node, &mesh.logs(), mesh.timeout).await.map_err(fail)?;
+        let mut log =
+            AdminLog::open(mesh.admin_key, &mesh.logs(), mesh.timeout).await.map_err(fail)?;
         log.read().await.map_err(fail)?;
         for warning in log.admin().conditions(net_clock::now()).0.warnings {
             printer.note(&format!("warning: {warning}"));

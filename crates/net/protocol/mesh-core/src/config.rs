@@ -53,6 +53,9 @@ pub struct EndpointConfig {
     pub secrets: MeshSecrets,
     /// Whether an all-zero secret, a mesh without one, is meant.
     pub allow_open_mesh: bool,
+    /// Whether holders of the [guest key](MeshSecrets::guest_key) get sessions. Only protocols that
+    /// [serve guests](crate::Protocol::serves_guests) hear of them, and nothing is relayed for them.
+    pub admits_guests: bool,
     /// Which identities may be peers.
     pub policy: PeerPolicy,
     /// Where the node is in the tree of subnets.
@@ -87,6 +90,7 @@ impl EndpointConfig {
             identity,
             secrets: secrets.into(),
             allow_open_mesh: false,
+            admits_guests: false,
             policy: PeerPolicy::Open,
             subnet: SubnetPath::default(),
             relay: RelayPolicy::Mesh,
@@ -99,6 +103,12 @@ impl EndpointConfig {
             generation: 0,
             created_at_us: 0,
         }
+    }
+
+    /// What a caller may show in a handshake. The guest key comes last.
+    pub(crate) fn accepted_keys(&self) -> impl Iterator<Item = MeshSecret> {
+        let guest = self.admits_guests.then(|| self.secrets.guest_key());
+        self.secrets.accepted().cloned().chain(guest)
     }
 
     pub(crate) fn check_secrets(

@@ -16,7 +16,7 @@ use crate::response_cache::ResponseCache;
 
 /// Keys, tables and packets of handshakes.
 pub(crate) struct Handshakes {
-    /// Keys for handshake packets addressed to this node, one per mesh secret.
+    /// Keys for handshake packets addressed to this node, one per accepted key.
     pub(crate) own_macs: Vec<MacKeys>,
     pub(crate) cookies: CookieJar,
     pub(crate) pacer: Pacer,
@@ -35,7 +35,7 @@ impl Handshakes {
         rng: &mut Seeded,
     ) -> Self {
         Self {
-            own_macs: config.secrets.accepted().map(|secret| MacKeys::new(secret, own)).collect(),
+            own_macs: config.accepted_keys().map(|key| MacKeys::new(&key, own)).collect(),
             cookies: CookieJar::new(rng.seed_32(), now),
             pacer: Pacer::default(),
             dials: BTreeMap::new(),

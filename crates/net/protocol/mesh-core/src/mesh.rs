@@ -2,7 +2,8 @@
 //!
 //! The set of protocols is fixed when the [`Mesh`] is made. What happens on a stream goes to the
 //! protocol of the stream's number, what happens to a peer to every protocol. A number that is not
-//! in the table is refused: its messages are dropped and counted, its streams reset.
+//! in the table is refused: its messages are dropped and counted, its streams reset. For a guest, the table
+//! has only the protocols that serve guests.
 //!
 //! Invariants: a number belongs to one protocol; between two calls of the driver no credit is held
 //! back and no event of the endpoint is left.
@@ -11,6 +12,7 @@ use core::any::Any;
 use core::marker::PhantomData;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
+use std::collections::BTreeSet;
 
 use net_crypto::Seeded;
 use net_session::{
@@ -67,6 +69,8 @@ pub struct Mesh {
     protocols: Protocols,
     credit: CreditBatch,
     draining: Draining,
+    /// The sessions of guests that are up.
+    guests: BTreeSet<SessionId>,
     /// Protocols that were told that the node stops.
     closed: usize,
 }
@@ -75,7 +79,7 @@ impl Mesh {
     /// A node of an endpoint without sessions and its protocols. `rng` is for the protocols.
     pub fn new(endpoint: Endpoint, rng: Seeded, protocols: Protocols) -> Self {
         let (credit, draining, closed) = (CreditBatch::default(), Draining::default(), 0);
-        Self { endpoint, rng, protocols, credit, draining, closed }
+        Self { endpoint, rng, protocols, credit, draining, guests: BTreeSet::new(), closed }
     }
 
     /// The endpoint.
@@ -167,7 +171,14 @@ impl Mesh {
                     self.on_session_event(now, peer, session, event);
                 }
                 Event::Connected { peer, entity, session, is_initiator } => {
-                    self.tell(now, &PeerEvent::Up { peer, entity, session, is_initiator });
+                    if self.endpoint.is_guest(session) {
+                        self.guests.insert(session);
+                    }
+                    self.tell_of(
+                        now,
+                        session,
+                        &PeerEvent::Up { peer, entity, session, is_initiator },
+                    );
                 }
                 Event::Draining { session } => {
                     self.draining.insert(session);
@@ -175,7 +186,8 @@ impl Mesh {
                 }
                 Event::Disconnected { peer, session, .. } => {
                     self.draining.remove(session);
-                    self.tell(now, &PeerEvent::Down { peer, session });
+                    self.tell_of(now, session, &PeerEvent::Down { peer, session });
+                    self.guests.remove(&session);
                 }
                 Event::Peer(event) => self.tell(now, &event),
                 Event::Dialling { peer } => self.tell(now, &PeerEvent::Dialling { peer }),
@@ -189,6 +201,25 @@ impl Mesh {
 
     fn tell(&mut self, now: Instant, event: &PeerEvent) {
         self.each(now, |protocol, cx| protocol.on_peer(cx, event));
+    }
+
+    /// Tells the protocols that know a session.
+    fn tell_of(&mut self, now: Instant, session: SessionId, event: &PeerEvent) {
+        let is_guest = self.guests.contains(&session);
+        self.each(now, |protocol, cx| {
+            if !is_guest || protocol.serves_guests() {
+                protocol.on_peer(cx, event);
+            }
+        });
+    }
+
+    /// The protocol of a number, if the peer of a session may use it.
+    #[inline]
+    fn find(&self, session: SessionId, number: Subprotocol) -> Option<usize> {
+        let may_use = |index: &usize| {
+            !self.guests.contains(&session) || self.protocols.entries[*index].serves_guests()
+        };
+        self.protocols.find(number).filter(may_use)
     }
 
     /// Keeps a draining session while a protocol needs it.
@@ -208,7 +239,7 @@ impl Mesh {
         match event {
             SessionEvent::Message { stream_id: id, subprotocol, class, message, credit } => {
                 let stream = StreamRef { peer, session, id, subprotocol };
-                let Some(index) = self.protocols.find(subprotocol) else {
+                let Some(index) = self.find(session, subprotocol) else {
                     return self.endpoint.count_dropped(DropReason::UnknownSubprotocol);
                 };
                 let (protocol, mut cx) = self.split(now, index);
@@ -216,14 +247,14 @@ impl Mesh {
             }
             SessionEvent::Stream { stream_id: id, subprotocol, event } => {
                 let stream = StreamRef { peer, session, id, subprotocol };
-                if let Some(index) = self.protocols.find(subprotocol) {
+                if let Some(index) = self.find(session, subprotocol) {
                     let (protocol, mut cx) = self.split(now, index);
                     protocol.on_stream(&mut cx, stream, event);
                 } else if matches!(event, StreamEvent::Opened { .. }) {
                     self.endpoint.reset_stream(now, session, id, ResetReason::Refused);
                 }
             }
-            SessionEvent::PathNarrow => self.tell(now, &PeerEvent::PathNarrow { peer }),
+            SessionEvent::PathNarrow => self.tell_of(now, session, &PeerEvent::PathNarrow { peer }),
             SessionEvent::Confirmed | SessionEvent::Closed { .. } => {}
         }
     }

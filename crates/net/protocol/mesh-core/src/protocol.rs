@@ -136,6 +136,11 @@ pub trait Protocol: Any + Send {
     /// Does what is due.
     fn on_timeout(&mut self, _cx: &mut Cx<'_>) {}
 
+    /// Whether the protocol hears of guests and gets their streams. It must then judge each of their requests.
+    fn serves_guests(&self) -> bool {
+        false
+    }
+
     /// Whether the protocol still waits for something on a draining session.
     fn needs_session(&self, _session: SessionId) -> bool {
         false

@@ -193,11 +193,16 @@ impl Endpoint {
         ephemeral: [u8; EPHEMERAL_BYTES],
         noise: &[u8],
     ) {
-        if self.provisional_sessions >= MAX_PROVISIONAL_SESSIONS {
+        let is_guest = secret >= self.config.secrets.accepted().count();
+        // Guests leave a quarter of the places to members.
+        let share = |places: usize| if is_guest { places - places / 4 } else { places };
+        if self.provisional_sessions >= share(MAX_PROVISIONAL_SESSIONS)
+            || is_guest && self.sessions.len() >= share(MAX_SESSIONS)
+        {
             return self.counters.dropped(DropReason::HandshakeOverload);
         }
         let (keys, seed) = (&self.config.identity, self.rng.seed_32());
-        let Some(shown) = self.config.secrets.accepted().nth(secret).cloned() else { return };
+        let Some(shown) = self.config.accepted_keys().nth(secret) else { return };
         let read = Responder::read_init(keys, &shown, seed, noise);
         let Ok((responder, init)) = read else {
             return self.counters.dropped(DropReason::HandshakeNoise);
@@ -246,6 +251,7 @@ impl Endpoint {
             may_rest: self.config.may_rest,
         };
         let slot = self.insert(now, Session::provisional(now, params), Some(ephemeral), shown);
+        self.sessions.get_mut(slot).into_iter().for_each(|entry| entry.is_guest = is_guest);
         self.note_hello(now, slot, &hello);
         let answer = CachedResponse { paths: vec![path], slot, response: Some(packet.clone()) };
         self.handshakes.answered.insert(ephemeral, answer);

@@ -42,6 +42,8 @@ pub(crate) struct Slot {
     pub(crate) ephemeral: Option<[u8; 32]>,
     /// The mesh secret of its handshake.
     pub(crate) secret: MeshSecret,
+    /// Whether that is the guest key.
+    pub(crate) is_guest: bool,
 }
 
 impl Slot {
@@ -101,6 +103,7 @@ impl SessionTable {
             is_ready,
             ephemeral,
             secret,
+            is_guest: false,
         };
         self.slots[slot] = Some(Box::new(entry));
         slot

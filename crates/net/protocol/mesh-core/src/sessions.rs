@@ -114,7 +114,7 @@ impl Endpoint {
         let is_alone =
             |p: &Peer| p.live == Some(slot) && p.dial.is_none() && p.sessions().count() == 1;
         let is_told = entry.displaced_at.is_some_and(|at| now.since(at) < DISPLACED_AGAIN);
-        if !is_told && self.peers.get(&peer).is_some_and(is_alone) {
+        if !is_told && !entry.is_guest && self.peers.get(&peer).is_some_and(is_alone) {
             self.sessions.get_mut(slot).into_iter().for_each(|e| e.displaced_at = Some(now));
             self.events.push_back(Event::Peer(PeerEvent::Displaced { peer }));
         }

@@ -517,6 +517,11 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
 }
 
 impl<W: Waiter, H: Clone + Send + 'static> Protocol for Rpc<W, H> {
+    /// The owner of the handlers decides which services answer them.
+    fn serves_guests(&self) -> bool {
+        true
+    }
+
     #[inline]
     fn on_message(&mut self, cx: &mut Cx<'_>, stream: StreamRef, message: Message) {
         if !is_rpc_stream(stream.id) {

@@ -31,6 +31,9 @@ pub struct MeshConfig {
     pub calls_on_lan: bool,
     /// Addresses at which others reach the node, beside those that its neighbours see.
     pub public_addrs: Vec<SocketAddr>,
+    /// The services that answer guests, each with its methods. Without any, the node admits no guests. A guest
+    /// knows only the [guest key](MeshSecrets::guest_key), so these services must check the rights of callers.
+    pub guest_services: &'static [&'static str],
     /// Protocols beside calls and the streams of applications, which every node has.
     pub protocols: Protocols,
 }
@@ -48,6 +51,7 @@ impl MeshConfig {
             discovers: false,
             calls_on_lan: false,
             public_addrs: Vec::new(),
+            guest_services: &[],
             protocols,
         }
     }

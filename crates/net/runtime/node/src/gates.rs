@@ -7,11 +7,11 @@ use std::cell::LazyCell;
 
 use bytes::Bytes;
 use net_directory::Callers;
-use net_rpc::{RpcFailure, Status};
+use net_rpc::{Arrived, RpcFailure, Status};
 use net_types::{EntityId, Instant};
 
 use crate::TokenChain;
-use crate::state::Core;
+use crate::state::{Core, Handler};
 
 /// The header in which a caller shows that it is a member of a group: the bytes of its [`TokenChain`]. Calls of
 /// a [`Client`](crate::Client) and of a service at any node have it by themselves. A node whose offers are not
@@ -25,6 +25,20 @@ pub(crate) fn denied() -> RpcFailure {
 }
 
 impl Core {
+    /// Whether a service, or the service of a method, answers guests.
+    pub(crate) fn serves_guests(&self, name: &str) -> bool {
+        let is_inside = |rest: &str| rest.is_empty() || rest.starts_with('.');
+        self.guest_services.iter().any(|service| name.strip_prefix(service).is_some_and(is_inside))
+    }
+
+    /// Whether a call comes from a guest, and its service answers none.
+    pub(crate) fn is_closed_to(&self, call: &Arrived<Handler>) -> bool {
+        let endpoint = self.mesh.endpoint();
+        !call.handler.serves_guests
+            && endpoint.is_guest(call.to.session())
+            && call.entity != endpoint.entity_id()
+    }
+
     /// Whether a caller is one of `callers`. Its headers may have a chain of membership tokens.
     pub(crate) fn admits(
         &mut self,

@@ -43,7 +43,8 @@ impl Handlers {
     /// Takes the calls that arrived.
     pub(crate) fn take(&mut self, core: &mut Core, now: Instant) {
         core.rpc(now, |rpc, cx| rpc.take_arrived(cx, &mut self.arrived, &mut self.unused));
-        if self.arrived.iter().any(|arrived| arrived.handler.callers.is_some()) {
+        if self.arrived.iter().any(|call| call.handler.callers.is_some() || core.is_closed_to(call))
+        {
             self.refuse_strangers(core, now);
         }
     }
@@ -53,7 +54,9 @@ impl Handlers {
         for arrived in core::mem::take(&mut self.arrived) {
             let (caller, headers) = (arrived.entity, &arrived.request.headers);
             let callers = arrived.handler.callers.as_deref();
-            if callers.is_none_or(|callers| core.admits(now, caller, callers, headers)) {
+            if !core.is_closed_to(&arrived)
+                && callers.is_none_or(|callers| core.admits(now, caller, callers, headers))
+            {
                 self.arrived.push_back(arrived);
             } else {
                 self.answers.push((arrived.to, Err(denied())));
@@ -211,7 +214,7 @@ mod tests {
         let service = ServiceName::new("secret").unwrap();
         let callers = Callers::only([NodeId(7)], []);
         let answers = Arc::new(|_: RpcContext, body| HandlerFuture::ready(Ok(body)));
-        let handler = Handler { answers, callers: Some(Arc::new(callers)) };
+        let handler = Handler { callers: Some(Arc::new(callers)), ..Handler::for_all(answers) };
         assert!(core.rpc(NOW, |rpc, _| rpc.serve(service.clone(), Shape::Unary, handler)));
         let mut handlers = Handlers::default();
         let mut results = Vec::new();

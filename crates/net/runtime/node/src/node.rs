@@ -54,10 +54,12 @@ impl MeshNode {
         let mut rng = Seeded::from_seed(seed);
         let entity = config.endpoint.identity.entity_id();
         let created_at_us = net_clock::since_epoch().as_micros() as u64;
-        let settings = EndpointConfig { created_at_us, ..config.endpoint };
+        let admits_guests = !config.guest_services.is_empty();
+        let settings = EndpointConfig { created_at_us, admits_guests, ..config.endpoint };
         let endpoint = Endpoint::new(Instant::ZERO, settings, rng.seed_32())?;
         let discovery = config.discovers.then(|| Discovery::new(config.public_addrs));
-        let core = Core::new(endpoint, rng, config.protocols, discovery);
+        let mut core = Core::new(endpoint, rng, config.protocols, discovery);
+        core.guest_services = config.guest_services;
         let shared = Arc::new(Shared::new(core, socket.local_addr()));
         let reach = config.discovers.then(|| reach::service(&shared)).flatten();
         let channels = channel_names::service(&shared);
@@ -174,6 +176,11 @@ impl MeshNode {
         // Most of the time the mesh has one secret, and this does not lock the node.
         let accepts_old = *self.shared.accepts_old.borrow();
         accepts_old && !self.shared.lock().mesh.endpoint().has_current_secret(peer)
+    }
+
+    /// Whether a peer may know only the guest key. It is then not to learn a secret of the mesh.
+    pub fn is_guest(&self, peer: NodeId) -> bool {
+        self.shared.lock().mesh.endpoint().is_guest_peer(peer)
     }
 
     /// Opens a text that was sealed for this node; see [`net_crypto::seal_for`].

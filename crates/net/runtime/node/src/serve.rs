@@ -84,7 +84,9 @@ impl MeshNode {
         shape: Shape,
         handler: Arc<dyn RpcHandler>,
     ) -> Result<ServeHandle, ServeError> {
-        let (now, handler) = (self.shared.now(), Handler::for_all(handler));
+        let (now, serves_guests) =
+            (self.shared.now(), self.shared.lock().serves_guests(name.as_str()));
+        let handler = Handler { serves_guests, ..Handler::for_all(handler) };
         if !self.shared.lock().rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }
@@ -111,8 +113,13 @@ impl MeshNode {
         handler: Arc<dyn RpcHandler>,
     ) -> Result<ServeHandle, ServeError> {
         let some = (!callers.is_all()).then(|| Arc::new(callers.clone()));
-        let (now, handler) = (self.shared.now(), Handler { answers: handler, callers: some });
+        let now = self.shared.now();
         let mut core = self.shared.lock();
+        let handler = Handler {
+            answers: handler,
+            callers: some,
+            serves_guests: core.serves_guests(name.as_str()),
+        };
         if !core.rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }

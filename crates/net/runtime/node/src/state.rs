@@ -33,12 +33,13 @@ pub(crate) struct Handler {
     pub(crate) answers: Arc<dyn RpcHandler>,
     /// `None` if all may call.
     pub(crate) callers: Option<Arc<Callers>>,
+    pub(crate) serves_guests: bool,
 }
 
 impl Handler {
     /// One that answers every node.
     pub(crate) fn for_all(answers: Arc<dyn RpcHandler>) -> Self {
-        Self { answers, callers: None }
+        Self { answers, callers: None, serves_guests: false }
     }
 }
 
@@ -79,6 +80,8 @@ pub(crate) struct Core {
     pub(crate) channels: Entry<Channels<Inbox>>,
     pub(crate) directory: Entry<Directory>,
     pub(crate) memberships: Memberships,
+    /// See [`crate::MeshConfig::guest_services`].
+    pub(crate) guest_services: &'static [&'static str],
     /// Of a node that calls on local networks.
     pub(crate) lan: Option<Lan>,
     pub(crate) partitions: Entry<Partitions>,
@@ -129,6 +132,7 @@ impl Core {
             channels,
             directory,
             memberships: Memberships::new(),
+            guest_services: &[],
             lan: None,
             partitions,
             watched_until: Instant::FAR_FUTURE,

@@ -12,9 +12,6 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-const KINDS: [fn() -> SignalKind; 3] =
-    [SignalKind::interrupt, SignalKind::terminate, SignalKind::hangup];
-
 /// Time in which further signals belong to the first: `timeout` and closing terminals send two.
 const SAME_REQUEST: Duration = Duration::from_millis(100);
 
@@ -25,7 +22,16 @@ pub struct StopSignals(watch::Receiver<bool>);
 impl StopSignals {
     /// Listens from now on. Call this once in a process.
     pub fn listen() -> io::Result<Self> {
-        let kinds = KINDS.map(|kind| kind()).into_iter().filter(|kind| !is_signal_ignored(*kind));
+        Self::listen_to(&[SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()])
+    }
+
+    /// The same for a server, to which SIGHUP means that it should read its files again.
+    pub fn listen_without_hangup() -> io::Result<Self> {
+        Self::listen_to(&[SignalKind::interrupt(), SignalKind::terminate()])
+    }
+
+    fn listen_to(kinds: &[SignalKind]) -> io::Result<Self> {
+        let kinds = kinds.iter().copied().filter(|kind| !is_signal_ignored(*kind));
         // A thread of its own hears signals also while the others are busy or blocked.
         let runtime = Builder::new_current_thread().enable_io().build()?;
         let guard = runtime.enter();

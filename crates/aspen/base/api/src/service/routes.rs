@@ -99,6 +99,10 @@ impl Routes {
                             None => Ok(()),
                         };
                         let result = match (confirmed, waiter) {
+                            (Ok(()), _) if R::IS_AUDITED => {
+                                let line = request.audit().map(|what| clock.audit(&caller, what));
+                                Box::pin(audited(line, meaning(state, caller, request))).await
+                            }
                             (Ok(()), None) => meaning(state, caller, request).await,
                             (Ok(()), Some((waiter, change))) => {
                                 let answer = Box::pin(meaning(state, caller, request));
@@ -116,6 +120,21 @@ impl Routes {
         self.all.push(Route { number: R::NUMBER, counts, run: Box::new(run) });
         self
     }
+}
+
+/// Does work after its line of the audit is written. The line stays unless the work has surely failed.
+async fn audited<T>(
+    line: Option<BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>>>,
+    work: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    let Some(line) = line else { return work.await };
+    let retraction = line.await?;
+    let result = work.await;
+    let may_be_done = [ErrorCode::Timeout, ErrorCode::SessionExpired, ErrorCode::InternalError];
+    if result.as_ref().is_err_and(|error| !may_be_done.contains(&error.code)) {
+        retraction.await;
+    }
+    result
 }
 
 /// Has the rows that a handler writes count for its caller's team.

@@ -69,6 +69,24 @@ async fn a_door_with_tls_serves_its_clients_and_counts_plain_ones() {
 }
 
 #[tokio::test]
+async fn an_open_door_gets_a_new_certificate_once_its_key_is_there_too() {
+    let (old, new) = (Files::new(), Files::new());
+    let tls = old.load();
+    let door = open(LIMITS, Some(Arc::new(tls.with(&[], None)))).await;
+    let trusts = async |files: &Files| {
+        let tcp = TcpStream::connect(door.addr).await.unwrap();
+        files.client().connect("localhost".try_into().unwrap(), tcp).await.is_ok()
+    };
+    assert!(!tls.reload().unwrap());
+    std::fs::copy(&new.certificate, &old.certificate).unwrap();
+    assert!(matches!(tls.reload(), Err(TlsError::Pair { .. })));
+    assert!(trusts(&old).await);
+    std::fs::copy(&new.key, &old.key).unwrap();
+    assert!(tls.reload().unwrap());
+    assert!(trusts(&new).await && !trusts(&old).await);
+}
+
+#[tokio::test]
 async fn handshakes_that_stand_still_hold_up_no_other_client() {
     let files = Files::new();
     let door = open(LIMITS, Some(files.load())).await;

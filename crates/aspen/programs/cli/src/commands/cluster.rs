@@ -16,6 +16,8 @@ use aspen_api::cluster::{
     TransferLeader, TriggerSnapshot, member_name,
 };
 use aspen_client::Client;
+use aspen_identity::invitations::CreateInvitation;
+use aspen_secrets::GetNodeAuthority;
 use net_commands::Printer;
 use serde_json::json;
 use tokio::time::timeout;
@@ -26,7 +28,7 @@ use self::health::{health, metrics};
 use self::members::{SIGN_OF_LIFE, find, known_members};
 use self::one_node::ask;
 use self::status::{changed, status};
-use crate::outcome::{Failure, Outcome};
+use crate::outcome::{Exit, Failure, Outcome};
 
 /// Refuses what no cluster could carry out as it was meant.
 pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
@@ -36,6 +38,16 @@ pub(super) fn check(command: &ClusterCommand) -> Result<(), Failure> {
         Some(member) => Err(Failure::usage(format!("the voter {member} appears twice"))),
         None => Ok(()),
     }
+}
+
+async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
+    let created = client.send(CreateInvitation { ttl_seconds }).await?;
+    let (text, end) = (created.text.expose(), super::held::shown_time(created.expires_ms));
+    let json = json!({ "invitation": text, "expires_ms": created.expires_ms });
+    let note = format!(
+        "run this on the new machine, with sudo for the Debian package. It works once, until {end}"
+    );
+    Ok(Outcome::new(json, format!("aspen-node join {text}")).with_note(note))
 }
 
 pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<Outcome, Failure> {
@@ -101,6 +113,17 @@ pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<
             let sent = client.send(TransferLeader { target }).await;
             sent.map_err(|error| members::explain(&told, error.into()))?;
             Ok(Outcome::new(json!({ "status": "success" }), "ok"))
+        }
+        ClusterCommand::Invite { expires_in } => invite(client, expires_in.as_secs()).await,
+        ClusterCommand::Authority => {
+            let none = || {
+                Failure::new(
+                    Exit::NotFound,
+                    "the cluster has no authority: no node has --cluster-tls",
+                )
+            };
+            let pem = client.send(GetNodeAuthority {}).await?.certificate.ok_or_else(none)?;
+            Ok(Outcome::new(json!({ "certificate": pem }), pem.trim_end()))
         }
         ClusterCommand::Release => super::backup::release(client).await,
         ClusterCommand::Snapshot { of } => {

@@ -72,7 +72,7 @@ Examples:
     /// Add and remove the people who may use `admin` and `ice`.
     Operator(Signed<OperatorCommand>),
     /// Show who did what.
-    #[command(after_help = "Examples:\n  aspen-cli audit\n  aspen-cli audit --follow --by alice")]
+    #[command(after_help = "Examples:\n  aspen-cli audit\n  aspen-cli audit --follow --who alice")]
     Audit(Audit),
 }
 
@@ -216,7 +216,8 @@ async fn carry_out(
         MeshCommand::Transfer(shared) => blobs::run_transfer(client, shared).await?,
         MeshCommand::Deck { json, timeout } => {
             let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
-            let mesh = Mesh::new(client.node().clone(), logs.gate(), Some(timeout));
+            let mut mesh = Mesh::new(client.node().clone(), logs.gate(), Some(timeout));
+            mesh.admin_key = operators::admin_key(client).await?;
             run_deck(&mesh, "aspen-cli", &Printer::new(json)).await?;
         }
         MeshCommand::Admin(command) => operators::admin(client, command).await?,

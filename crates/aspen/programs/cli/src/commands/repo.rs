@@ -1,6 +1,6 @@
 //! `repo`: git repositories, and the tokens of the people who use them.
 
-mod login;
+pub(super) mod login;
 pub(super) mod remote;
 
 use std::time::Duration;
@@ -9,10 +9,10 @@ use aspen_api::{ClusterTicket, ErrorCode, NamedRight, Scope};
 use aspen_auth::{Capability, Token};
 use aspen_client::Client;
 use aspen_forge::requests::{
-    ClearRepo, ConfigureRepo, CreateRepo, GetRepo, IssueToken, ListRepos, ListTokens, NewSettings,
-    RemoveRepo, RevokeTokens, TokenList,
+    ClearRepo, ConfigureRepo, CreateRepo, GetRepo, ListRepos, NewSettings, RemoveRepo,
 };
 use aspen_forge::{Branch, Repo, RepoName, Role, SecretsFor, TagPattern};
+use aspen_identity::IssueToken;
 use clap::{Args, Subcommand};
 use net_commands::input::confirm;
 use net_console::size;
@@ -99,21 +99,6 @@ Examples:
 The person saves the token with \"aspen-cli repo login --with-token\", or gives it to git as the password.
 The cluster cannot show the token again.")]
     Token(TokenArguments),
-    /// List the tokens of "repo token" and "repo login".
-    #[command(after_help = "Example:\n  aspen-cli repo tokens")]
-    Tokens,
-    /// Revoke the tokens of a person.
-    #[command(after_help = "\
-Examples:
-  aspen-cli repo revoke bob
-  aspen-cli repo revoke bob --id 3f9c0a7e51b2")]
-    Revoke {
-        /// The name of the person.
-        name: String,
-        /// Only the token with this id, as "repo tokens" lists it.
-        #[arg(long)]
-        id: Option<String>,
-    },
     /// Save a token, and tell git to use it for this cluster.
     #[command(after_help = "\
 Examples:
@@ -200,10 +185,7 @@ fn parse_scope(text: &str) -> Result<String, &'static str> {
 impl RepoCommand {
     /// Commands that manage tokens need an administrator, and do not send the saved token.
     pub(crate) fn uses_saved_token(&self) -> bool {
-        !matches!(
-            self,
-            Self::Token(_) | Self::Tokens | Self::Revoke { .. } | Self::Login(_) | Self::Logout
-        )
+        !matches!(self, Self::Token(_) | Self::Login(_) | Self::Logout)
     }
 
     /// The ticket in an `aspen://` address.
@@ -289,11 +271,6 @@ pub(super) async fn run(
             Ok(details(&client.send(ClearRepo { name }).await?, &[]))
         }
         RepoCommand::Token(arguments) => issue(client, arguments.request()).await,
-        RepoCommand::Tokens => Ok(tokens(&client.send(ListTokens {}).await?)),
-        RepoCommand::Revoke { name, id } => {
-            let revoked = client.send(RevokeTokens { holder: name, id }).await?;
-            Ok(tokens(&revoked).with_note("these tokens are revoked"))
-        }
         RepoCommand::Login(arguments) => login::login(client, ticket, token, arguments).await,
         RepoCommand::Logout => login::logout(ticket),
         RepoCommand::RemoteHelper { address, .. } => remote::run(client, address.repo).await,
@@ -347,7 +324,7 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
     let rights: Vec<_> = request.capabilities.iter().map(ToString::to_string).collect();
     let name = request.holder.clone();
     let issued = client.send(request).await?;
-    let (token, expires_ms) = (issued.token.expose(), issued.expires_ms);
+    let (token, expires_ms) = (issued.token.expose(), issued.listed.expires_ms);
     let json =
         json!({ "token": token, "name": name, "capabilities": rights, "expires_ms": expires_ms });
     Ok(Outcome::new(json, token).with_note(format!(
@@ -355,18 +332,6 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
         rights.join(" "),
         shown_time(expires_ms)
     )))
-}
-
-fn tokens(list: &TokenList) -> Outcome {
-    let (mut documents, mut lines) = (Vec::new(), Vec::new());
-    for token in &list.tokens {
-        let (id, name, expires_ms) = (&token.id, &token.holder, token.expires_ms);
-        let rights: Vec<_> = token.capabilities.iter().map(ToString::to_string).collect();
-        lines.push(format!("{name}\t{id:.12}\t{}\t{}", shown_time(expires_ms), rights.join(" ")));
-        documents.push(json!({ "token_id": id, "name": name, "capabilities": rights, "expires_ms": expires_ms }));
-    }
-    let json = json!({ "count": lines.len(), "tokens": documents });
-    Outcome { text: Text::lines(&lines), ..Outcome::new(json, "") }
 }
 
 fn document(repo: &Repo) -> Value {

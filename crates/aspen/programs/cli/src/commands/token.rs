@@ -1,14 +1,17 @@
-//! `token`. `create`, `show` and `delegate` work without a cluster.
+//! `token`. `show`, `delegate`, and `create` with a key file work without a cluster.
 
-mod revoke_key;
+pub(super) mod listed;
+pub(super) mod revoke_key;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aspen_api::cluster::member_name;
 use aspen_api::cluster::{ListTokenKeys, TokenKey};
+use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::Client;
+use aspen_identity::{AddName, RenewToken, RevokeListedToken, UserRole};
 use aspen_secrets::RevokeToken;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -20,25 +23,82 @@ use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
 use super::cluster::members::known_members;
+use super::user;
 use crate::commands::job::show::table;
 use crate::outcome::{Failure, Outcome};
 use crate::token::token_from;
 
+/// Usual life of a token that the cluster lists, and of another one.
+const LISTED_LIFE: Duration = Duration::from_secs(365 * 86_400);
+const UNLISTED_LIFE: Duration = Duration::from_secs(30 * 86_400);
 /// Longest life of a token: ten years.
 const MAX_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
+/// A remark about a cluster that does not need tokens.
+pub(super) const NOT_REQUIRED: &str = "this cluster requires no tokens: a client with its ticket may do everything but read secrets and push";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
+    /// Add a program, and print its token. With --key-file, sign a token without the cluster.
+    #[command(after_help = "\
+The cluster lists the tokens that it signs, and warns before they expire. It does not know tokens of
+--key-file: revoke these by their text.
+
+Examples:
+  aspen-cli token create billing --capability read:billing/
+  aspen-cli token create dashboard --role viewer --login       one text for ASPEN_TICKET, with the token in it
+  aspen-cli token create --key-file data/node_key --capability admin --expires-in 1h")]
+    Create {
+        /// The name of the program.
+        #[arg(value_name = "NAME", required_unless_present = "key_file", conflicts_with = "name")]
+        holder: Option<String>,
+        /// admin, developer or viewer; see "user add".
+        #[arg(long, value_parser = super::user::parse_role)]
+        role: Option<UserRole>,
+        /// Print the token together with the cluster's ticket.
+        #[arg(long, conflicts_with = "key_file")]
+        login: bool,
+        #[command(flatten)]
+        issue: Issue,
+    },
+    /// List the tokens that the cluster has signed.
+    #[command(after_help = "Examples:\n  aspen-cli token ls\n  aspen-cli token ls billing")]
+    Ls {
+        /// Only those of this person or program.
+        name: Option<String>,
+    },
+    /// Print a new token of a person or a program. The old one stays valid until it expires or you revoke it.
+    #[command(after_help = "\
+Examples:
+  aspen-cli token renew billing
+  aspen-cli token renew admin --login | aspen-cli login -")]
+    Renew {
+        /// The person or program.
+        name: String,
+        /// Time until it expires, like 12h or 30d.
+        #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_life)]
+        expires_in: Duration,
+        /// Print the token together with the cluster's ticket.
+        #[arg(long)]
+        login: bool,
+    },
+    /// Remove a name with all its tokens and access keys, or revoke one token.
+    #[command(after_help = "\
+Examples:
+  aspen-cli token revoke billing
+  aspen-cli token revoke billing --id 3f9c0a7e51b2
+  aspen-cli token revoke aspentoken...
+  aspen-cli token revoke ./leaked.token")]
+    Revoke {
+        /// A name, the text of a token, or the path of a file with a token. A path needs a slash.
+        #[arg(value_name = "NAME|TOKEN")]
+        token: String,
+        /// Only the token of the name with this id, as "token ls" lists it.
+        #[arg(long)]
+        id: Option<String>,
+    },
     #[command(flatten)]
     Offline(OfflineTokenCommand),
-    /// Revoke a token, and all tokens made from it. Needs the capability `admin`.
-    #[command(after_help = "\
-Example:
-  aspen-cli --token admin.token token revoke aspentoken...")]
-    Revoke {
-        /// The token's text, or a file that only you can read with it.
-        token: String,
-    },
     /// List the keys that sign tokens: those of members and of former members. Needs the capability `admin`.
     #[command(after_help = "Example:\n  aspen-cli token keys")]
     Keys,
@@ -59,15 +119,6 @@ Examples:
 /// What needs no cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OfflineTokenCommand {
-    /// Create a token with the key of any member. It stays valid when that member leaves. Needs no connection.
-    #[command(after_help = "\
-Examples:
-  aspen-cli token create --key-file data/node_key --capability read:app/ --expires-in 30d
-  aspen-cli token create --key-file root_key --capability admin --audience <64 hex>")]
-    Create {
-        #[command(flatten)]
-        issue: Issue,
-    },
     /// Show the content of a token and check its signature. Needs no connection.
     #[command(after_help = "Example:\n  aspen-cli token show aspentoken...")]
     Show {
@@ -88,26 +139,26 @@ Example:
 }
 
 /// What a new token says.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Issue {
     /// File with the key that signs, such as a node's `node_key`.
     #[arg(long, value_name = "FILE")]
-    pub(crate) key_file: PathBuf,
+    pub(crate) key_file: Option<PathBuf>,
     /// A capability: read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX for keys; log-read:PREFIX,
     /// log-write:PREFIX or log-full:PREFIX for logs; daemon:PREFIX; job:PREFIX, worker:PREFIX or shell for
     /// jobs; repo-read:NAME, repo-write:NAME, repo-admin:NAME or pipelines; admin or delegate. Repeat it for
     /// more.
-    #[arg(long = "capability", value_name = "CAPABILITY", required = true)]
+    #[arg(long = "capability", value_name = "CAPABILITY")]
     pub(crate) capabilities: Vec<Capability>,
-    /// Who may use it: an entity id, or `bearer` for any holder.
-    #[arg(long, value_name = "WHO", default_value = "bearer", value_parser = parse_audience)]
-    pub(crate) audience: Audience,
-    /// The name of its holder, which pushes and reviews show.
-    #[arg(long)]
+    /// With --key-file: who may use it, an entity id or `bearer` [default: bearer]
+    #[arg(long, value_name = "WHO", value_parser = parse_audience, requires = "key_file")]
+    pub(crate) audience: Option<Audience>,
+    /// With --key-file: the name of its holder, which pushes and reviews show.
+    #[arg(long, requires = "key_file")]
     pub(crate) name: Option<String>,
-    /// Time until it expires, like 90s, 12h or 30d.
-    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = parse_life)]
-    pub(crate) expires_in: Duration,
+    /// Time until it expires, like 90s, 12h or 30d [default: 365d, or 30d with --key-file]
+    #[arg(long, value_name = "TIME", value_parser = parse_life)]
+    pub(crate) expires_in: Option<Duration>,
 }
 
 fn parse_audience(text: &str) -> Result<Audience, String> {
@@ -129,10 +180,24 @@ pub(super) fn parse_life(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Carries out a command that needs no cluster.
-pub(crate) fn offline(command: &OfflineTokenCommand) -> Result<Outcome, Failure> {
+impl TokenCommand {
+    /// Carries out the command if it needs no cluster.
+    pub(crate) fn offline(&self) -> Option<Result<Outcome, Failure>> {
+        Some(match self {
+            Self::Create { holder, role, issue, .. } if issue.key_file.is_some() => {
+                let mut issue =
+                    Issue { name: holder.clone().or(issue.name.clone()), ..issue.clone() };
+                issue.capabilities.extend(role.map(UserRole::capabilities).unwrap_or_default());
+                generate(&issue, None)
+            }
+            Self::Offline(command) => offline(command),
+            _ => return None,
+        })
+    }
+}
+
+fn offline(command: &OfflineTokenCommand) -> Result<Outcome, Failure> {
     match command {
-        OfflineTokenCommand::Create { issue } => generate(issue, None),
         OfflineTokenCommand::Delegate { token, issue } => {
             generate(issue, Some(&token_from("TOKEN", token)?))
         }
@@ -140,22 +205,24 @@ pub(crate) fn offline(command: &OfflineTokenCommand) -> Result<Outcome, Failure>
     }
 }
 
-fn key_file(issue: &Issue) -> Result<KeyFile, Failure> {
-    match load_key_file(&issue.key_file) {
+fn key_file(path: &Path) -> Result<KeyFile, Failure> {
+    match load_key_file(path) {
         Ok(Some(found)) => Ok(found),
-        Ok(None) => {
-            let path = issue.key_file.display();
-            Err(Failure::usage(format!("--key-file: {path} does not exist")))
-        }
+        Ok(None) => Err(Failure::usage(format!("--key-file: {} does not exist", path.display()))),
         Err(error) => Err(Failure::usage(format!("--key-file: {error}"))),
     }
 }
 
 /// A token of the key's owner: a root's, or a token delegated from `parent`, which it does not outlive.
 fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
-    let KeyFile { keypair, is_readable_by_others, .. } = key_file(issue)?;
+    let file =
+        issue.key_file.as_deref().ok_or_else(|| Failure::usage("name your key with --key-file"))?;
+    if issue.capabilities.is_empty() {
+        return Err(Failure::usage("the token would allow nothing; add --capability"));
+    }
+    let KeyFile { keypair, is_readable_by_others, .. } = key_file(file)?;
     let issued_at = net_clock::now().seconds();
-    let wanted = issued_at.saturating_add(issue.expires_in.as_secs());
+    let wanted = issued_at.saturating_add(issue.expires_in.unwrap_or(UNLISTED_LIFE).as_secs());
     let expires_at = parent.map_or(wanted, |parent| wanted.min(parent.claims().expires_at));
     let mut nonce = vec![0; 16];
     OsRng.fill_bytes(&mut nonce);
@@ -163,7 +230,7 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
         nonce: Some(Bytes::from(nonce)),
         ..Claims::root(
             keypair.entity_id(),
-            issue.audience.clone(),
+            issue.audience.clone().unwrap_or(Audience::Bearer {}),
             issue.capabilities.clone(),
             issued_at,
             expires_at,
@@ -187,7 +254,7 @@ fn generate(issue: &Issue, parent: Option<&Token>) -> Result<Outcome, Failure> {
     let mut json = described(&token);
     json["token"] = text.expose().into();
     let readable = is_readable_by_others.then(|| {
-        let file = issue.key_file.display();
+        let file = file.display();
         format!("other users can read {file} and create such tokens: run chmod 600 on it")
     });
     let notes: Vec<_> = readable.into_iter().chain(open_prefix(&issue.capabilities)).collect();
@@ -265,7 +332,41 @@ fn inspected(token: &Token) -> Outcome {
 pub(crate) async fn run(client: &Client, command: TokenCommand) -> Result<Outcome, Failure> {
     match command {
         TokenCommand::Offline(command) => offline(&command),
-        TokenCommand::Revoke { token } => revoke(client, &token).await,
+        TokenCommand::Create { holder, role, login, issue } => {
+            if login {
+                user::ensure_logins(client).await?;
+            }
+            let (name, ttl_seconds) =
+                (holder.unwrap_or_default(), issue.expires_in.unwrap_or(LISTED_LIFE).as_secs());
+            let request = AddName {
+                name,
+                is_person: false,
+                role,
+                capabilities: issue.capabilities,
+                ttl_seconds,
+            };
+            Ok(listed::issued(&client.send(request).await.map_err(user::taken)?, login))
+        }
+        TokenCommand::Ls { name } => listed::list(client, name).await,
+        TokenCommand::Renew { name, expires_in, login } => {
+            if login {
+                user::ensure_logins(client).await?;
+            }
+            Ok(listed::issued(
+                &client.send(RenewToken { name, ttl_seconds: expires_in.as_secs() }).await?,
+                login,
+            ))
+        }
+        TokenCommand::Revoke { token: holder, id: Some(id) } => {
+            let revoked = client.send(RevokeListedToken { holder, id }).await?.tokens;
+            Ok(listed::shown(&revoked).with_note("this token is revoked"))
+        }
+        TokenCommand::Revoke { token, .. }
+            if token.len() > MAX_HOLDER_NAME_BYTES || token.contains('/') =>
+        {
+            revoke(client, &token).await
+        }
+        TokenCommand::Revoke { token: name, .. } => user::remove(client, name, false).await,
         TokenCommand::Keys => keys(client).await,
         TokenCommand::RevokeKey(arguments) => revoke_key::run(client, arguments).await,
     }

@@ -54,6 +54,8 @@ pub(crate) fn isolated(program: &Path) -> Command {
         }
     }
     command.env("ASPEN_BACKUP_KEY_FILE", concat!(env!("CARGO_TARGET_TMPDIR"), "/backup.key"));
+    // The caller's own logins and nodes are there.
+    command.env("XDG_CONFIG_HOME", "/nonexistent").env("XDG_DATA_HOME", "/nonexistent");
     command.env("XDG_RUNTIME_DIR", "/nonexistent").stdin(Stdio::null());
     command
 }

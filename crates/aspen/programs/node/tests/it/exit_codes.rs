@@ -246,8 +246,6 @@ const COMMANDS: &[(&str, i32)] = &[
     ("repo rm team/none --yes", NOT_FOUND),
     ("repo clear team/none --yes", NOT_FOUND),
     ("repo token alice", 0),
-    ("repo tokens", 0),
-    ("repo revoke none", NOT_FOUND),
     ("repo login --name in/valid", USAGE),
     ("patch create title --branch b --repo team/none", DENIED),
     ("patch ls --repo team/app", 0),
@@ -291,13 +289,26 @@ const COMMANDS: &[(&str, i32)] = &[
     ("plugin-keys add HASH --name n", 0),
     ("plugin-keys ls", 0),
     ("plugin-keys rm HASH", 0),
+    ("token ls", 0),
+    ("token renew none", NOT_FOUND),
     ("token revoke TOKEN", 0),
+    ("token revoke none", NOT_FOUND),
+    ("user add alice --role viewer", UNAVAILABLE),
+    ("user ls", 0),
+    ("user rm none", NOT_FOUND),
+    ("login", USAGE),
+    ("whoami", 0),
+    ("cluster invite", UNAVAILABLE),
+    ("cluster authority", NOT_FOUND),
     ("token keys", 0),
     ("token revoke-key HASH --yes", NOT_FOUND),
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it without end.
-const OFFLINE: [&str; 13] = [
+const OFFLINE: [&str; 16] = [
+    "context ls",
+    "context rm",
+    "context use",
     "backup ls",
     "backup restore",
     "backup verify",
@@ -393,14 +404,17 @@ fn listed() -> BTreeSet<String> {
         let mut help = isolated(program());
         help.args(group).arg("--help");
         let help = Ran::finish(help, b"").text().to_owned();
-        let (_, commands) = help.split_once("Commands:\n").unwrap();
-        let lines = commands.lines().take_while(|line| !line.is_empty());
+        // The first page has its commands in groups.
+        let (_, commands) =
+            help.split_once(if group.is_some() { "Commands:\n" } else { "Access:\n" }).unwrap();
+        let end = if group.is_some() { "" } else { "Options:" };
+        let lines = commands.lines().take_while(|line| *line != end);
         let names = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
         let names = names.filter_map(|line| line.split_whitespace().next()).map(str::to_owned);
         names.filter(|name| name != "help").collect()
     };
     let in_group = |group: String| match group.as_str() {
-        "audit" | "completions" | "deck" | "run" | "top" => vec![group],
+        "audit" | "completions" | "deck" | "login" | "run" | "top" | "whoami" => vec![group],
         _ => names(Some(&group)).iter().map(|name| format!("{group} {name}")).collect(),
     };
     names(None).into_iter().flat_map(in_group).collect()

@@ -197,13 +197,13 @@ fn tokens_of_people_outlive_the_member_that_signed_them_until_they_are_revoked()
     until("a push after the removal", || can_push(&unlisted).then_some(()));
     assert!(can_push(&alice) && can_push(&bob[0]));
 
-    assert_eq!(cli.json(&["--token", &alice, "repo", "revoke", "bob"]).refusal().1, "FORBIDDEN");
-    assert_eq!(cli.json(&["repo", "revoke", "bob"]).json()["count"], 2);
+    assert_eq!(cli.json(&["--token", &alice, "user", "rm", "bob"]).refusal().1, "FORBIDDEN");
+    assert_eq!(cli.json(&["user", "rm", "bob"]).json()["ended"][0]["count"], 2);
     until("the revocation", || bob.iter().all(|token| !can_push(token)).then_some(()));
     assert!(can_push(&alice));
-    assert_eq!(cli.json(&["repo", "tokens"]).json()["tokens"][0]["name"], "alice");
+    assert_eq!(cli.json(&["token", "ls"]).json()["tokens"][0]["name"], "alice");
     cli.json(&["token", "revoke", &alice]).json();
-    assert_eq!(cli.json(&["repo", "tokens"]).json()["count"], 1);
+    assert_eq!(cli.json(&["token", "ls"]).json()["count"], 1);
 
     // A node that has not caught up answers 503 to an unknown key. After a 401, git would erase the saved
     // password.

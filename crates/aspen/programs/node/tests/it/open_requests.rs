@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` that only asks about the
 /// mesh is another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 17] = [
+const ANY_TOKEN: [(&str, &str); 19] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("GetClusterState", "clients must find the members"),
-    ("GetClusterTicket", "the caller has shown the mesh secret, and must follow its changes"),
+    ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
     ("GetLeader", "clients must find the leader"),
     ("GetMembers", "clients must find the members"),
     ("GetMeshSecret", "it tells which members have the secret, and not the secret"),
     ("GetMetrics", "counts for monitoring, without keys or values"),
+    ("GetNodeAuthority", "a certificate, which clients must trust"),
     ("GetPluginStates", "whether plugins run, without their data"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),
     ("GetStatus", "only without the names of locks, queues and jobs"),
@@ -23,18 +24,21 @@ const ANY_TOKEN: [(&str, &str); 17] = [
     ("LeaseTimeToLive", "only without the keys of the lease"),
     ("ListAuthors", "public keys"),
     ("ListPlugins", "callers must find the plugins and their requests"),
+    ("LogIn", "it is about the caller's own token"),
     ("ServiceList", "names of services; their instances need a right"),
     ("WhoAmI", "it is about the caller's own token"),
 ];
 
 /// Requests that need no capability token.
-const OPEN: [(&str, &str); 7] = [
+const OPEN: [(&str, &str); 9] = [
     ("CheckToken", "it carries a token for secrets, and only the node's own doors may ask"),
+    ("EnterCluster", "a new node has no token: the handler checks its invitation"),
     ("GetHealth", "load balancers have no token"),
     ("GetNodeInfo", "a leader asks a node that is to join"),
     ("GetSealKey", "members ask, and no token may: the handler checks the caller's identity"),
     ("GetTime", "a client with a wrong clock must learn why its token fails"),
     ("Ping", "it has no data"),
+    ("RedeemInvitation", "it carries the secret of an invitation"),
     ("SecretsCall", "it carries a token for secrets, and Vault's policies decide"),
 ];
 
@@ -51,7 +55,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The names of the types whose declarations contain a text, in their order.
-fn declaring(text: &str) -> Vec<String> {
+pub(crate) fn declaring(text: &str) -> Vec<String> {
     let mut names = Vec::new();
     for path in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")) {
         if GUARDS.iter().any(|guard| path.ends_with(guard)) {

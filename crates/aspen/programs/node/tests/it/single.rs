@@ -70,11 +70,12 @@ async fn the_mesh_hears_what_the_machine_has_as_its_owner_wants() {
 }
 
 #[tokio::test]
-async fn a_signal_that_was_ignored_stays_ignored() {
+async fn neither_an_ignored_signal_nor_a_hangup_stops_a_node() {
     let folder = TempDir::new().unwrap();
-    // As nohup does.
-    let mut node = Node::start_after(folder.path(), "trap '' HUP", &[]);
+    // As a shell does for a program in the background.
+    let mut node = Node::start_after(folder.path(), "trap '' INT", &[]);
     let writer = client(folder.path());
+    node.signal("INT");
     node.signal("HUP");
     for n in 0..100 {
         put(&writer, &format!("k{n}"), "v").await.unwrap();
@@ -83,7 +84,7 @@ async fn a_signal_that_was_ignored_stays_ignored() {
     let (status, log) = node.stop();
     assert!(status.success(), "{log}");
     let node = Node::start(folder.path(), &[]).unwrap();
-    node.signal("HUP");
+    node.signal("INT");
     assert!(node.wait().1.contains("stopping"), "it was not ignored");
 }
 

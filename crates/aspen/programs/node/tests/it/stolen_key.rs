@@ -176,7 +176,7 @@ fn a_revoked_key_ends_all_credentials_that_descend_from_it_but_those_of_a_safe_t
     let kinds = shown["ended"].as_array().unwrap().iter();
     let counts: Value = kinds.map(|one| (text(&one["kind"]), one["count"].clone())).collect();
     // Of secrets: twice four tokens and a wrapped login with its token, and the first root token.
-    let expected = json!({ "key of a node": 1, "repository token": 2, "S3 access key": 2, "hook URL": 2,
+    let expected = json!({ "key of a node": 1, "token": 2, "S3 access key": 2, "hook URL": 2,
                            "AppRole secret ID": 2, "token for secrets": 13 });
     assert_eq!(counts, expected);
     loot.assert_work(&node, true);

@@ -73,7 +73,7 @@ fn tokens_outlive_an_expunged_member_until_its_key_is_revoked() {
         assert_refused(&second, token, "revoked");
     }
     assert_eq!(state_of(&second, &admin, &old_key), json!("revoked"));
-    assert_eq!(with(&second, &admin, &["repo", "tokens"]).json()["count"], 0);
+    assert_eq!(with(&second, &admin, &["token", "ls"]).json()["count"], 0);
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
 //! that belongs to no cluster yet follows the first leader that finds it: it has nothing to lose. It trusts
 //! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
+//! A restart forgets that leader, so an invited node also asks the members that its invitation has named.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -38,6 +39,8 @@ pub(crate) struct Trust {
     questions: Mutex<Questions>,
     /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
     finder: Mutex<Option<(u64, EntityId)>>,
+    /// See [`crate::ClusterConfig::inviters`].
+    inviters: Vec<PeerAddr>,
 }
 
 /// Withdraws a question when the call that asks it is dropped without an answer.
@@ -54,7 +57,12 @@ impl Drop for Asking<'_> {
 
 impl Trust {
     pub(crate) fn new(peers: Arc<Peers>, is_secret_enough: bool) -> Self {
-        Self { peers, is_secret_enough, questions: Mutex::default(), finder: Mutex::default() }
+        let (questions, finder, inviters) = Default::default();
+        Self { peers, is_secret_enough, questions, finder, inviters }
+    }
+
+    pub(crate) fn invited_by(self, inviters: Vec<PeerAddr>) -> Self {
+        Self { inviters, ..self }
     }
 
     /// What may be done with a message of the node that sends as `sender` and has the identity
@@ -100,8 +108,11 @@ impl Trust {
         let finder = lock(&self.finder).map(|(_, entity_id)| {
             (false, PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() })
         });
+        let is_new = members.get_node(&self.peers.local).is_none();
+        let inviters = self.inviters.iter().filter(|_| is_new).map(|addr| (false, addr.clone()));
         let calls: Vec<_> = others
             .chain(finder)
+            .chain(inviters)
             .map(|(is_voter, witness)| {
                 let answer = self.knows(&witness, sender, from);
                 async move { (is_voter, answer.await) }

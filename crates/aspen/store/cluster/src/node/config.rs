@@ -139,6 +139,11 @@ pub struct ClusterConfig {
     /// Whether a caller may have only a mesh secret that is about to end. It is then not to learn the new one,
     /// and not to administer the cluster.
     pub lacks_new_secret: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+    /// Whether a caller may know only the guest key of the mesh. It then gets a ticket for guests.
+    pub is_guest: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+    /// The members that have invited this node. Until its log lists it as a member, it believes them about who
+    /// leads.
+    pub inviters: Vec<PeerAddr>,
     /// The version that it tells.
     pub version: String,
     /// The highest feature level that it understands.
@@ -194,6 +199,8 @@ impl ClusterConfig {
             addr,
             mesh_secrets: None,
             lacks_new_secret: Arc::new(|_| false),
+            is_guest: Arc::new(|_| false),
+            inviters: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             top_level: Level::TOP,
             disk,

@@ -41,6 +41,8 @@ pub struct ClusterNode(pub(super) Arc<Parts>);
 /// The parts of a node.
 pub(super) struct Parts {
     pub(super) consensus: Arc<Consensus>,
+    /// Lines of the audit that this process has written.
+    pub(super) audit_lines: std::sync::atomic::AtomicU64,
     pub(super) condition: Arc<Condition>,
     pub(super) voter_probe: Arc<VoterProbe>,
     pub(super) replica: Replica,
@@ -241,6 +243,15 @@ impl ClusterNode {
         self.0.members.add_learner(id, addr, None).await
     }
 
+    /// Whether a member answers this leader and has its log. Waits a moment for that.
+    pub async fn has_caught_up(&self, id: MemberId) -> bool {
+        self.0.members.has_caught_up(id).await
+    }
+
+    pub(crate) async fn set_roles(&self, voters: &[MemberId]) -> Changed {
+        self.0.members.set_roles(voters).await
+    }
+
     /// Makes a learner a voter, and removes `replace` from the voters in the same change.
     ///
     /// Unless `is_force`, `CONFLICT` if the learner lags, cannot be reached, or the voters changed
@@ -333,7 +344,9 @@ impl Guard for ClusterNode {
     ) -> Result<(Caller, Option<Confirmation>), ApiError> {
         let (config, token) = (&self.0.consensus.config, frame.token.as_ref());
         let call = self.auth_context(origin, token);
-        call.ensure_may_stay(&*config.lacks_new_secret, needs)?;
+        let may_be_stolen =
+            |caller| (config.lacks_new_secret)(caller) && !(config.is_guest)(caller);
+        call.ensure_may_stay(may_be_stolen, needs)?;
         let mut permit = config.authorizer.authorize(&call, needs)?;
         if let Some(token) = token.filter(|_| permit.tokens.is_empty() && needs().obeys_any_token())
         {
@@ -362,6 +375,15 @@ impl Guard for ClusterNode {
         Box::pin(async move {
             let _ = tokio::time::timeout(Duration::from_secs(left), revocations.changed()).await;
         })
+    }
+
+    fn audit(
+        &self,
+        caller: &Caller,
+        what: String,
+    ) -> BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>> {
+        let (node, caller) = (self.clone(), caller.clone());
+        Box::pin(async move { node.note_change(&caller, what).await })
     }
 
     fn admit(&self, kind: Kind) -> Result<(), ApiError> {

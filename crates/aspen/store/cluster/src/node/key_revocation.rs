@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_api::cluster::{EndedCredential, EndedCredentials, KeyRevocation, RevokeTokenKey};
+use aspen_api::cluster::{EndedCredentials, KeyRevocation, RevokeTokenKey};
 use aspen_api::codec::Wire;
-use aspen_api::kv::{ScanKeys, WriteOperation};
-use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_CREDENTIAL_NAME_BYTES, MAX_NAMED_CREDENTIALS};
+use aspen_api::kv::WriteOperation;
+use aspen_api::limits::MAX_BATCH_OPERATIONS;
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, MemberId, Sponsor, invalid};
 use aspen_auth::{kept_before, key_revocation};
 use aspen_kv::Store;
-use aspen_table::AnyTable;
+use aspen_table::{AnyStore, AnyTable, end_credentials};
 use bytes::Bytes;
 use net_types::EntityId;
 
@@ -37,12 +37,12 @@ impl Revoked {
 
     /// Adds the keys of the nodes that these keys have added, and so on. Returns them.
     fn spread(&mut self, mut others: BTreeMap<EntityId, KeyOwner>) -> EndedCredentials {
-        let mut ended = none_of("key of a node");
+        let mut ended = EndedCredentials::none_of("key of a node");
         loop {
             let before = others.len();
             others.retain(|key, owner| {
                 let Some(sponsor) = self.ends(&owner.lineage) else { return true };
-                add(&mut ended, format!("{key} of node {}", owner.node_id), sponsor);
+                ended.add(format!("{key} of node {}", owner.node_id), sponsor);
                 self.0.insert(*key, 0);
                 false
             });
@@ -53,19 +53,6 @@ impl Revoked {
     }
 }
 
-fn none_of(kind: &str) -> EndedCredentials {
-    EndedCredentials { kind: kind.to_owned(), count: 0, named: Vec::new() }
-}
-
-fn add(ended: &mut EndedCredentials, mut name: String, sponsor: &Sponsor) {
-    ended.count += 1;
-    if ended.named.len() < MAX_NAMED_CREDENTIALS {
-        name.truncate(name.floor_char_boundary(MAX_CREDENTIAL_NAME_BYTES));
-        let since_ms = Some(sponsor.since_ms).filter(|time| *time != Sponsor::BOUND);
-        ended.named.push(EndedCredential { name, since_ms });
-    }
-}
-
 fn conflict(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
 }
@@ -73,8 +60,7 @@ fn conflict(text: impl Into<String>) -> ApiError {
 impl ClusterNode {
     /// Tells the node the tables of all systems, before its first request. Later calls do nothing.
     pub fn find_credentials_in(&self, tables: &[&'static dyn AnyTable]) {
-        let tables = tables.iter().copied().filter(|table| table.credential_kind().is_some());
-        self.0.credentials.get_or_init(|| tables.collect());
+        self.0.credentials.get_or_init(|| tables.to_vec());
     }
 
     pub(crate) async fn revoke_token_key(
@@ -114,10 +100,11 @@ impl ClusterNode {
         }
         drop(gate);
         let mut ended = vec![members, keys];
-        for table in self.0.credentials.get().into_iter().flatten() {
-            ended.push(self.end_rows(*table, &revoked, request.is_dry_run).await?);
-        }
         ended.retain(|kind| kind.count > 0);
+        let (store, tables) = (AnyStore::new(self.store()), self.0.credentials.get());
+        let ends = |lineage: &Lineage| revoked.ends(lineage).cloned();
+        let tables = tables.map_or(&[][..], |all| all);
+        ended.extend(end_credentials(&store, tables, &ends, request.is_dry_run).await?);
         Ok(KeyRevocation { ended, keep_before_ms: request.keep_before_ms })
     }
 
@@ -138,12 +125,12 @@ impl ClusterNode {
         revoked: &Revoked,
         should_expunge: bool,
     ) -> Result<(Vec<MemberId>, EndedCredentials), ApiError> {
-        let (mut ids, mut ended) = (Vec::new(), none_of("member"));
+        let (mut ids, mut ended) = (Vec::new(), EndedCredentials::none_of("member"));
         for member in self.cluster_state().nodes {
             let (id, key) = (member.node_id, member.addr.entity_id);
             if revoked.0.contains_key(&key) {
                 ids.push(id);
-                add(&mut ended, format!("node {id}"), &Sponsor { key, since_ms: Sponsor::BOUND });
+                ended.add(format!("node {id}"), &Sponsor { key, since_ms: Sponsor::BOUND });
             }
         }
         ensure(should_expunge || ids.is_empty(), || {
@@ -217,36 +204,6 @@ impl ClusterNode {
             Store(self.0.replica.clone()).write(batch.to_vec()).await?;
         }
         Ok(())
-    }
-
-    /// Lists the credentials of a table that end, and deletes them.
-    async fn end_rows(
-        &self,
-        table: &dyn AnyTable,
-        revoked: &Revoked,
-        is_dry_run: bool,
-    ) -> Result<EndedCredentials, ApiError> {
-        let mut ended = none_of(table.credential_kind().unwrap_or_default());
-        let (store, mut scan) = (self.store(), ScanKeys::newest(table.range(&[])?));
-        scan.limit = Some(MAX_BATCH_OPERATIONS as u32);
-        loop {
-            let (page, mut deletes) = (store.scan(scan.clone()).await?, Vec::new());
-            for row in page.entries {
-                if let Some((name, lineage)) = table.credential(&row.key, row.item.value)
-                    && let Some(sponsor) = revoked.ends(&lineage)
-                {
-                    add(&mut ended, name, sponsor);
-                    deletes.push(WriteOperation::Delete { key: row.key });
-                }
-            }
-            if !is_dry_run && !deletes.is_empty() {
-                store.write(deletes).await?;
-            }
-            scan.continuation_token = page.continuation_token;
-            if scan.continuation_token.is_none() {
-                return Ok(ended);
-            }
-        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`,
 //! `key_revocation`, `folder`, `start`.
 
+mod audit;
 mod auth;
 mod config;
 mod consensus;

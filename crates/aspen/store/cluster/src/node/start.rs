@@ -121,7 +121,8 @@ async fn build(
     let service = RaftService {
         raft: raft.clone(),
         peers: peers.clone(),
-        trust: Trust::new(peers.clone(), config.authorizer.trusts_mesh()),
+        trust: Trust::new(peers.clone(), config.authorizer.trusts_mesh())
+            .invited_by(config.inviters.clone()),
         state,
         receiver: Arc::new(tokio::sync::Mutex::new(Receiver::new(snapshots))),
         top_level: config.top_level,
@@ -169,7 +170,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         checkpoints: AtomicU64::new(0),
         tasks: Mutex::default(),
     });
-    let (drains, revocations, issuers, credentials) = Default::default();
+    let (drains, revocations, issuers, credentials, audit_lines) = Default::default();
     Parts {
         consensus,
         condition,
@@ -182,6 +183,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         revocations,
         issuers,
         credentials,
+        audit_lines,
     }
 }
 

@@ -117,7 +117,10 @@ impl ClusterNode {
 
     /// Adds a node whose key ends with the key behind the caller.
     pub(crate) async fn add_learner_for(&self, caller: &Caller, add: AddLearner) -> Changed {
-        let lineage = self.lineage_of(caller).await?;
+        self.add_learner_of(add, self.lineage_of(caller).await?).await
+    }
+
+    pub(crate) async fn add_learner_of(&self, add: AddLearner, lineage: Lineage) -> Changed {
         self.0.members.add_learner(add.node_id, add.addr, Some(lineage)).await
     }
 

@@ -7,7 +7,7 @@ use aspen_api::cluster::{
     RemoveMember,
 };
 use aspen_api::service::{BoxFuture, Caller};
-use aspen_api::{ApiError, MemberId};
+use aspen_api::{ApiError, Lineage, MemberId};
 
 use crate::node::ClusterNode;
 
@@ -115,6 +115,28 @@ impl ClusterNode {
         let machine = machine.map(|name| format!(" on {name}")).unwrap_or_default();
         let what = format!("add the learner {id}{machine}");
         self.guarded((caller, what, false), |member| Some(member.is_voter), change).await
+    }
+
+    /// Adds a node that has shown an invitation. Its key ends with the `lineage` of the inviter.
+    pub async fn add_invited(
+        &self,
+        caller: &Caller,
+        add: AddLearner,
+        (inviter, lineage): (&str, Lineage),
+    ) -> Changed {
+        let machine = (self.consensus().config.machine_of)(add.addr.entity_id.node_id());
+        let machine = machine.map(|name| format!(" on {name}")).unwrap_or_default();
+        let what = format!("add the learner {}{machine}, invited by {inviter}", add.node_id);
+        let change = Box::pin(self.add_learner_of(add, lineage));
+        self.guarded((caller, what, false), |member| Some(member.is_voter), change).await
+    }
+
+    /// Makes these members the voters, and all others learners. The leader must be among them.
+    pub async fn assign_voters(&self, caller: &Caller, voters: &[MemberId]) -> Changed {
+        let names: Vec<String> = voters.iter().map(|id| self.member_name(*id)).collect();
+        let what = format!("set the voters to {}", names.join(", "));
+        let role = |member: &ClusterMember| Some(voters.contains(&member.node_id));
+        self.guarded((caller, what, false), role, Box::pin(self.set_roles(voters))).await
     }
 
     pub(super) async fn promote_guarded(

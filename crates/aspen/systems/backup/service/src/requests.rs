@@ -153,6 +153,7 @@ request! {
     reply: BackupSchedule;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("schedule backups");
+    audit: |it| format!("schedule backups to {}", it.schedule.location);
 
     /// Removes a schedule. Its backups stay. `NOT_FOUND` if there is none.
     pub struct RemoveBackupSchedule {
@@ -163,6 +164,7 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("schedule backups");
+    audit: |it| format!("stop the backups to {}", it.location);
 
     /// Lists the schedules.
     pub struct ListBackupSchedules {}

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::cluster::Done;
+use aspen_api::service::Caller;
 use aspen_api::{Action, ApiError, Kind, Needs, Over, family, numbers, record, request};
-use aspen_part::Passes;
+use aspen_part::{Passes, Site};
 use net_blobs::{Access, BlobHash};
 use net_node::NodeId;
 use tokio::time::Instant;
@@ -121,18 +122,23 @@ impl Clients {
         &self,
         node: NodeId,
         access: Access,
-        team: Option<String>,
+        caller: &Caller,
     ) -> Result<Opened, ApiError> {
         let until = Instant::now() + GRANT;
-        self.0.admit(node, team.as_deref(), until, |old| {
+        self.0.admit(node, caller, until, |old| {
             let mut grants = old.unwrap_or_default();
             grants.until.insert(access, until);
             if access >= Access::Write {
-                grants.team.clone_from(&team);
+                grants.team.clone_from(&caller.team);
             }
             grants
         })?;
         Ok(Opened { ttl_ms: GRANT.as_millis() as u64 })
+    }
+
+    /// Ends the access of clients whose tokens are revoked.
+    pub(crate) async fn follow_revocations(self, site: Site) {
+        self.0.follow_revocations(&site).await;
     }
 
     /// What a node may do.

@@ -21,10 +21,11 @@ const FULL_DELAY: Duration = Duration::from_secs(1);
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the
 /// node's blobs.
 pub fn part(site: &Site, clients: Clients) -> Part {
-    let service = BlobService { site: site.clone(), clients };
+    let service = BlobService { site: site.clone(), clients: clients.clone() };
     Part::service(service)
         .tables(&[&hold::HOLDS, &crate::pins::PINS, &sweep::PAUSES])
         .work(sweep::run(site.clone()))
+        .work(clients.follow_revocations(site.clone()))
 }
 
 struct BlobService {
@@ -56,7 +57,7 @@ async fn open(
         tokio::time::sleep(FULL_DELAY).await;
     }
     match caller.origin {
-        Origin::Mesh(entity) => clients.admit(entity.node_id(), request.rights.into(), caller.team),
+        Origin::Mesh(entity) => clients.admit(entity.node_id(), request.rights.into(), &caller),
         Origin::Process | Origin::Door(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use blobs"))
         }

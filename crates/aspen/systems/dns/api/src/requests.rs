@@ -232,4 +232,5 @@ request! {
     reply: DnsZoneDeleted;
     kind: |_| Kind::Write;
     needs: |_| all_names(Action::Delete);
+    audit: |it| format!("remove the DNS zone {}", it.name);
 }

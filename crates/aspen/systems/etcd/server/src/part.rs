@@ -17,7 +17,7 @@ use net_door::Door;
 use crate::door::EtcdDoor;
 
 const CLIENT_CA: &str = "--etcd-client-ca";
-const NEEDS_TLS: &str = "add --http-tls-cert and --http-tls-key";
+const NEEDS_TLS: &str = "add --cluster-tls, or --http-tls-cert and --http-tls-key";
 
 /// Where a node serves etcd clients.
 #[derive(Clone, Debug, Default, Args)]

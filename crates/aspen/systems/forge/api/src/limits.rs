@@ -36,7 +36,3 @@ pub const MAX_MERGE_OBSTACLES: usize = 8;
 pub const MAX_NOTICES: usize = 2_000;
 /// Bytes of the text of a comment above which its notice has no text.
 pub const MAX_NOTICE_TEXT_BYTES: usize = 4 << 10;
-/// Longest life of a token that a node issues, in seconds: five years.
-pub const MAX_ISSUED_TOKEN_SECONDS: u64 = 1_827 * 86_400;
-/// Tokens that nodes have issued and that are still valid. One answer lists them, with up to 4 KiB each.
-pub const MAX_ISSUED_TOKENS: usize = 3_000;

@@ -6,21 +6,17 @@
 //! `FORBIDDEN`.
 
 use aspen_api::kv::Consistency;
-use aspen_api::limits::MAX_TOKEN_CAPABILITIES;
-use aspen_api::{
-    Action, Kind, Needs, Over, Role, Scope, SecretText, choice, family, record, request,
-};
-use aspen_auth::Capability;
-use aspen_auth::limits::{MAX_HOLDER_NAME_BYTES, MAX_REPO_NAME_BYTES};
+use aspen_api::{Action, Kind, Needs, Over, Role, Scope, choice, family, record, request};
+use aspen_auth::limits::MAX_REPO_NAME_BYTES;
 use bytes::Bytes;
 
 use crate::limits::{
     MAX_COMMENT_BYTES, MAX_COMMENT_PATH_BYTES, MAX_DIFF_BYTES, MAX_DIFF_WARNINGS, MAX_FORGE_PAGE,
-    MAX_ISSUED_TOKENS, MAX_MERGE_OBSTACLES, MAX_NAMED_CONFLICTS, MAX_PROTECTED_BRANCHES,
-    MAX_REMARK_BYTES, MAX_TITLE_BYTES,
+    MAX_MERGE_OBSTACLES, MAX_NAMED_CONFLICTS, MAX_PROTECTED_BRANCHES, MAX_REMARK_BYTES,
+    MAX_TITLE_BYTES,
 };
 use crate::{
-    Branch, Holder, Oid, Repo, RepoName, Review, ReviewKind, SecretsFor, State, Strategy, Summary,
+    Branch, Oid, Repo, RepoName, Review, ReviewKind, SecretsFor, State, Strategy, Summary,
     TagPattern,
 };
 
@@ -158,44 +154,10 @@ record! {
         pub conflicts: Vec<Remark> [MAX_NAMED_CONFLICTS],
     }
 
-    /// The answer to [`IssueToken`].
-    pub struct IssuedToken {
-        /// Its text.
-        pub token: SecretText,
-        /// When it expires, in Unix milliseconds.
-        pub expires_ms: u64,
-    }
-
-    /// A token that a member has signed, without its secret.
-    pub struct ListedToken {
-        /// Its id, in 64 hexadecimal digits.
-        pub id: String [64],
-        /// The keys that it ends with: the key behind its creator, and the key that has signed it.
-        pub lineage: aspen_api::Lineage,
-        /// The name of its holder.
-        pub holder: String [MAX_HOLDER_NAME_BYTES],
-        /// What it allows.
-        pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
-        /// When it expires, in Unix milliseconds.
-        pub expires_ms: u64,
-    }
-
-    /// The answer to [`ListTokens`] and [`RevokeTokens`].
-    pub struct TokenList {
-        /// The tokens.
-        pub tokens: Vec<ListedToken> [MAX_ISSUED_TOKENS],
-    }
-
     /// The answer to [`OpenGit`].
     pub struct GitOpened {
         /// Time in which the call must begin, in milliseconds.
         pub ttl_ms: u64,
-    }
-
-    /// The answer to [`WhoAmI`].
-    pub struct Identity {
-        /// The holder of the request's token; absent without a token.
-        pub holder: Option<Holder>,
     }
 }
 
@@ -239,6 +201,7 @@ request! {
     reply: Repo;
     kind: |_| Kind::Write;
     needs: |request| request.name.needs(Role::Admin);
+    audit: |it| format!("change the settings of the repository {}", it.name);
 
     /// Removes a repository with its reviews and pipelines, and returns it. Needs the role `admin`.
     pub struct RemoveRepo {
@@ -249,6 +212,7 @@ request! {
     reply: Repo;
     kind: |_| Kind::Write;
     needs: |request| request.name.needs(Role::Admin);
+    audit: |it| format!("remove the repository {}", it.name);
 
     /// Reads one repository.
     pub struct GetRepo {
@@ -367,28 +331,6 @@ request! {
     kind: |_| READ;
     needs: |request| request.repo.needs(Role::Read);
 
-    /// Has a member sign a bearer token for a person. The cluster lists it by the person's name.
-    /// `FEATURE_DISABLED` if the cluster trusts only other issuers.
-    pub struct IssueToken {
-        /// The name of its holder.
-        pub holder: String [MAX_HOLDER_NAME_BYTES],
-        /// What it allows: roles in repositories, and `pipelines`.
-        pub capabilities: Vec<Capability> [MAX_TOKEN_CAPABILITIES],
-        /// How long it is valid, in seconds; at most five years.
-        pub ttl_seconds: u64,
-    }
-    number: family::FORGE, 11;
-    reply: IssuedToken;
-    kind: |_| Kind::Write;
-    needs: |_| Needs::AdminOf(Scope::Repos, "create tokens");
-
-    /// Checks the token of the request, and tells whose it is.
-    pub struct WhoAmI {}
-    number: family::FORGE, 12;
-    reply: Identity;
-    kind: |_| READ;
-    needs: |_| Needs::AnyToken;
-
     /// Asks a member to let the caller's node fetch or push through the mesh, by a call of [`GIT_SERVICE`].
     pub struct OpenGit {
         /// The repository.
@@ -411,25 +353,7 @@ request! {
     reply: Repo;
     kind: |_| Kind::Write;
     needs: |request| request.name.needs(Role::Admin);
-
-    /// Lists the tokens of [`IssueToken`] that are not revoked, by holder.
-    pub struct ListTokens {}
-    number: family::FORGE, 15;
-    reply: TokenList;
-    kind: |_| READ;
-    needs: |_| Needs::AdminOf(Scope::Repos, "list tokens");
-
-    /// Revokes such tokens of a person, and returns them. `NOT_FOUND` if there are none.
-    pub struct RevokeTokens {
-        /// The person.
-        pub holder: String [MAX_HOLDER_NAME_BYTES],
-        /// The start of the id of one token; absent means all of the person's tokens.
-        pub id: Option<String> [64],
-    }
-    number: family::FORGE, 16;
-    reply: TokenList;
-    kind: |_| Kind::Write;
-    needs: |_| Needs::AdminOf(Scope::Repos, "revoke tokens");
+    audit: |it| format!("clear the repository {}", it.name);
 
     /// Tells whether a patch can be merged. `CONFLICT` unless it is open.
     pub struct GetPatchStatus {

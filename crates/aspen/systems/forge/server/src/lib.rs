@@ -44,7 +44,6 @@ mod service;
 mod shares;
 mod steps;
 mod tags;
-mod tokens;
 mod upkeep;
 
 use std::collections::HashMap;

@@ -4,7 +4,6 @@
 use aspen_api::kv::{BatchRead, Consistency};
 use aspen_api::{KeyValueStore, Revision, Scope, record};
 use aspen_auth::{TokenId, revocation_key};
-use aspen_forge::requests::ListedToken;
 use aspen_forge::{Branch, NEWS, Oid, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary};
 use aspen_part::AnyStore;
 use aspen_table::{AnyTable, Column, Hex, PartRole, Row, RowKey, Scan, Table};
@@ -77,12 +76,6 @@ pub(crate) const PATCHES: Summaries = Table::new("patches", "forge:patch/{}/{}")
     .columns(REVIEW_COLUMNS);
 pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
     Table::new("open_patches", "forge:open/{}/{}").part_of(KIND, PartRole::Contents);
-/// The tokens that members have signed for people, by id.
-pub(crate) const TOKENS: Table<String, ListedToken> =
-    Table::<String, ListedToken>::new("issued_tokens", "_sys:issued-token/{}")
-        .credentials("repository token", |id, token| {
-            (format!("{id:.8} of {}", token.holder), token.lineage)
-        });
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &REPOS,
     &REMOVED,
@@ -93,7 +86,6 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &ISSUES,
     &PATCHES,
     &OPEN_PATCHES,
-    &TOKENS,
     &NEWS,
     &EVENTS,
 ];

@@ -7,8 +7,7 @@ use aspen_api::family;
 use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
 use aspen_forge::requests::{
     ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, GetPatchDiff, GetPatchStatus, GetRepo,
-    GetReview, Identity, IssueToken, ListRepos, ListReviews, ListTokens, OpenIssue, OpenPatch,
-    RemoveRepo, RevokeTokens, WhoAmI,
+    GetReview, ListRepos, ListReviews, OpenIssue, OpenPatch, RemoveRepo,
 };
 use net_node::Served;
 use net_types::lock;
@@ -58,18 +57,7 @@ impl Service for ForgeService {
     }
 
     fn routes(self: Arc<Self>) -> Routes {
-        review_routes(repo_routes(&self.forge), &self.forge)
-            .on(&self.forge, mesh::open)
-            .on(&self.forge, |forge, caller, request: IssueToken| async move {
-                forge.issue_token(&caller, request).await
-            })
-            .on(&self.forge, |forge, _, _: ListTokens| async move { forge.list_tokens().await })
-            .on(&self.forge, |forge, _, request: RevokeTokens| async move {
-                forge.revoke_tokens(&request).await
-            })
-            .on(&self.forge, |forge, caller, _: WhoAmI| async move {
-                Ok(Identity { holder: forge.caller(&caller).await?.holder().ok().cloned() })
-            })
+        review_routes(repo_routes(&self.forge), &self.forge).on(&self.forge, mesh::open)
     }
 }
 

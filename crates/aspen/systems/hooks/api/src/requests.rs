@@ -162,6 +162,7 @@ request! {
     reply: Removed;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("remove hooks");
+    audit: |it| format!("remove the hook {}", it.name);
 
     /// Lists all hooks, and how they are doing.
     pub struct ListHooks {}
@@ -205,6 +206,7 @@ request! {
     reply: NewHookUrl;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("create URLs of hooks");
+    audit: |it| format!("create a URL of the hook {}", it.name);
 
     /// Ends such a URL at once.
     pub struct RevokeHookUrl {
@@ -217,6 +219,7 @@ request! {
     reply: Removed;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke URLs of hooks");
+    audit: |it| format!("revoke the URL {} of the hook {}", it.id, it.name);
 
     /// Pauses the calls of a hook's URL or plugin, or resumes them. The hook keeps storing its events.
     ///

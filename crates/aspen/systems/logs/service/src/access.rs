@@ -9,7 +9,7 @@ use std::time::Duration;
 use aspen_api::{
     ApiError, Kind, Needs, Prefix, Right, Role, Scope, choice, family, record, request,
 };
-use aspen_part::Passes;
+use aspen_part::{PassHolder, Passes, Site};
 use net_node::NodeId;
 use net_redex::Use;
 use tokio::time::Instant;
@@ -61,6 +61,12 @@ record! {
         /// For how long the member does it, in milliseconds.
         pub ttl_ms: u64,
     }
+
+    /// The answer to [`GetAdminKey`].
+    pub struct AdminKey {
+        /// Its 32 bytes.
+        pub key: Vec<u8> [32],
+    }
 }
 
 request! {
@@ -73,6 +79,13 @@ request! {
     reply: Opened;
     kind: |_| Kind::Node;
     needs: |open| needs(&open.wants);
+
+    /// Asks for the key that the signatures of operators cover. It derives from a secret that guests lack.
+    pub struct GetAdminKey {}
+    number: family::LOG, 1;
+    reply: AdminKey;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("operate logs and daemons");
 }
 
 fn needs(wants: &[Intent]) -> Needs<'_> {
@@ -125,15 +138,15 @@ type Grants = Vec<(Intent, Instant)>;
 
 impl Clients {
     /// Lets a node do something. `AT_CAPACITY` while too many others do.
-    pub(crate) fn admit(
+    pub(crate) fn admit<'c>(
         &self,
         node: NodeId,
-        team: Option<&str>,
+        holder: impl Into<PassHolder<'c>>,
         wants: Vec<Intent>,
     ) -> Result<Opened, ApiError> {
         let wants: Vec<Intent> = wants.into_iter().map(Intent::in_lower_case).collect();
         let now = Instant::now();
-        self.0.admit(node, team, now + GRANT, |old| {
+        self.0.admit(node, holder, now + GRANT, |old| {
             let mut grants = old.unwrap_or_default();
             grants.retain(|(known, until)| *until > now && !wants.contains(known));
             grants.extend(wants.into_iter().map(|want| (want, now + GRANT)));
@@ -142,6 +155,11 @@ impl Clients {
             grants
         })?;
         Ok(Opened { ttl_ms: GRANT.as_millis() as u64 })
+    }
+
+    /// Ends the access of clients whose tokens are revoked.
+    pub async fn follow_revocations(self, site: Site) {
+        self.0.follow_revocations(&site).await;
     }
 
     fn may(&self, node: NodeId, is_enough: impl Fn(&Intent) -> bool) -> bool {

@@ -17,15 +17,15 @@
 //! Invariant: a node that is no member and has no valid grant reads, changes and runs nothing.
 
 mod access;
-mod audit;
 mod client;
 pub mod limits;
 mod names;
 mod options;
 mod service;
 
-pub use access::{Clients, Intent, OpenLogs, Opened, each_request, is_internal};
-pub use audit::{MEMBER_CHANGES, MemberChange};
+pub use access::{
+    AdminKey, Clients, GetAdminKey, Intent, OpenLogs, Opened, each_request, is_internal,
+};
 pub use client::ClusterLogs;
 pub use names::{ListId, NAMES, StoreNames, forget_names};
 pub use options::options;

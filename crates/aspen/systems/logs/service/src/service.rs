@@ -5,12 +5,14 @@ use std::sync::Arc;
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
 
-use crate::{Clients, OpenLogs, Opened};
+use crate::{AdminKey, Clients, GetAdminKey, OpenLogs, Opened};
 
 /// Gives clients access to logs and daemons.
 pub struct LogService {
     /// The clients that it lets in.
     pub clients: Clients,
+    /// Gives the key of [`GetAdminKey`].
+    pub admin_key: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
 }
 
 impl Service for LogService {
@@ -19,7 +21,12 @@ impl Service for LogService {
     }
 
     fn routes(self: Arc<Self>) -> Routes {
-        Routes::default().on(&Arc::new(self.clients.clone()), open)
+        Routes::default().on(&Arc::new(self.clients.clone()), open).on(
+            &self,
+            |service, _, _: GetAdminKey| async move {
+                Ok(AdminKey { key: (service.admin_key)().to_vec() })
+            },
+        )
     }
 }
 
@@ -29,9 +36,7 @@ async fn open(
     request: OpenLogs,
 ) -> Result<Opened, ApiError> {
     match caller.origin {
-        Origin::Mesh(entity) => {
-            clients.admit(entity.node_id(), caller.team.as_deref(), request.wants)
-        }
+        Origin::Mesh(entity) => clients.admit(entity.node_id(), &caller, request.wants),
         Origin::Process | Origin::Door(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use logs"))
         }

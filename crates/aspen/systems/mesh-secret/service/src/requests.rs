@@ -30,6 +30,7 @@ request! {
     reply: MeshSecretState;
     kind: |_| Kind::Once;
     needs: |_| Needs::Admin("change the mesh secret");
+    audit: |_| "create a new mesh secret".to_owned();
 
     /// Has members no longer accept the secret before the present one. Members that do not have the present one
     /// are excluded.
@@ -38,4 +39,5 @@ request! {
     reply: MeshSecretState;
     kind: |_| Kind::Once;
     needs: |_| Needs::Admin("change the mesh secret");
+    audit: |_| "end the old mesh secret".to_owned();
 }

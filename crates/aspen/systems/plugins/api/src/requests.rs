@@ -273,6 +273,7 @@ request! {
     reply: PluginDone;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("trust authors of plugins");
+    audit: |it| format!("trust the plugins of {} with the key {}", it.name, it.key);
 
     /// Trusts an author no more. `NOT_FOUND` if the key is not listed.
     pub struct RemoveAuthor {
@@ -283,6 +284,7 @@ request! {
     reply: PluginDone;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("trust authors of plugins");
+    audit: |it| format!("end the trust in plugins with the key {}", it.key);
 
     /// Lists the authors whose plugins the cluster trusts.
     pub struct ListAuthors {}

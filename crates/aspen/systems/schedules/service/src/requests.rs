@@ -188,4 +188,5 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Rights(vec![EXISTING]);
+    audit: |it| format!("remove the schedule {}", it.name);
 }

@@ -3,7 +3,7 @@
 use aspen_api::cluster::Done;
 use aspen_api::{Kind, Needs, SecretText, family, numbers, record, request};
 
-use crate::limits::{MAX_JSON_BYTES, MAX_PATH_BYTES};
+use crate::limits::{MAX_JSON_BYTES, MAX_NODE_NAMES, MAX_PATH_BYTES};
 
 numbers! {
     /// An operation on a path. HTTP has a method for each: `GET`, `POST` or `PUT`, `PATCH`, `DELETE`, `LIST`.
@@ -34,6 +34,18 @@ record! {
         pub is_base64: bool,
         /// Whether the caller has shown a valid token, or has logged in.
         pub is_authenticated: bool = false,
+    }
+
+    /// The answer to [`GetNodeAuthority`].
+    pub struct AuthorityReply {
+        /// Its certificate in PEM; absent if no node has a certificate of the cluster.
+        pub certificate: Option<String> [8_192],
+    }
+
+    /// A name in a certificate.
+    pub struct HostName {
+        /// A DNS name or an IP address.
+        pub text: String [253],
     }
 
     /// The answer to [`GetSealKey`].
@@ -81,6 +93,10 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("revoke tokens");
+    audit: |it| {
+        let token = it.token.expose().parse::<aspen_auth::Token>().ok();
+        token.map(|token| format!("revoke the token {:.12}", token.id().to_string()))
+    };
 
     /// Succeeds if a token is valid, and does not count as a use of it. Only the node's own doors may ask.
     pub struct CheckToken {
@@ -102,6 +118,24 @@ request! {
     reply: SecretText;
     kind: |_| Kind::Node;
     needs: |_| Needs::Admin("read secrets for the node");
+
+    /// Gives a TLS certificate for the node's ports, followed by its private key, in PEM. Only the node itself
+    /// may ask.
+    pub struct SignNodeCertificate {
+        /// How clients reach the node.
+        pub names: Vec<HostName> [MAX_NODE_NAMES],
+    }
+    number: family::SECRETS, 5;
+    reply: SecretText;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::Admin("sign certificates of nodes");
+
+    /// Asks for the authority of these certificates.
+    pub struct GetNodeAuthority {}
+    number: family::SECRETS, 6;
+    reply: AuthorityReply;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::AnyToken;
 }
 
 /// Commands, after their mount, that may be repeated: a second answer is as good as the first.

@@ -25,6 +25,7 @@ mod listing;
 mod members;
 mod mounts;
 mod networks;
+mod node_authority;
 mod pki;
 mod policy;
 mod random;
@@ -42,8 +43,8 @@ mod unsealer;
 
 pub use arguments::parse_seconds;
 pub use call::{
-    CheckToken, GetSealKey, Operation, ReadNodeSecret, RevokeToken, SealKeyReply, SecretsCall,
-    SecretsReply, each_request,
+    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, Operation, ReadNodeSecret,
+    RevokeToken, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, each_request,
 };
 pub use service::{ROOT_TOKEN_FILE, part};
 

@@ -69,3 +69,11 @@ pub const MAX_CERTIFICATE_SECONDS: u64 = 3_653 * 86_400;
 pub const MAX_PEM_BYTES: usize = 64 << 10;
 /// Revoked certificates that have not expired: as many as one signed list has.
 pub const MAX_REVOKED: usize = 10_000;
+/// Life of the authority of the nodes' certificates.
+pub const NODE_AUTHORITY_LIFE: core::time::Duration =
+    core::time::Duration::from_secs(30 * 365 * 86_400);
+/// Life of the certificate of a node. Nodes renew it each day, so it outlasts a month without a quorum.
+pub const NODE_CERTIFICATE_LIFE: core::time::Duration =
+    core::time::Duration::from_secs(45 * 86_400);
+/// Names and addresses in that certificate.
+pub const MAX_NODE_NAMES: usize = 64;

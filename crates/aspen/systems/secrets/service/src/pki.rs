@@ -24,6 +24,8 @@ mod urls;
 mod usage;
 mod validity;
 
+pub(crate) use self::validity::set_times;
+
 use aspen_api::service::BoxFuture;
 
 use crate::failure::{unknown_path, unsupported};

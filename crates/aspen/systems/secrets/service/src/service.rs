@@ -10,18 +10,21 @@ use aspen_api::service::{
 };
 use aspen_api::{ApiError, ErrorCode, Lineage, SecretText, family};
 use aspen_part::{InvalidSetting, Part, Site, TokenCheck};
+use aspen_table::Only;
 
 use crate::key_file::KeyFile;
 use crate::limits::MAX_STRANGERS_JSON_BYTES;
 use crate::members::MeshMembers;
+use crate::node_authority::{NODE_AUTHORITY, NodeAuthority};
 use crate::reply::failed;
 use crate::status::{Status, is_status};
 use crate::system::{Engines, System, TABLES, plain_path};
 use crate::trail::{AuditTrail, Logs};
 use crate::unsealer::{Sealed, Unsealer};
 use crate::{
-    CallArguments, CheckToken, Failure, GetSealKey, Operation, ReadNodeSecret, RevokeToken,
-    SealKeyReply, SecretsCall, SecretsReply, audit, engines, revocation,
+    AuthorityReply, CallArguments, CheckToken, Failure, GetNodeAuthority, GetSealKey, Operation,
+    ReadNodeSecret, RevokeToken, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate,
+    audit, engines, revocation,
 };
 
 /// Time between two attempts to write an audit log that has failed.
@@ -90,6 +93,8 @@ impl Service for SecretsService {
             .on(&self.0, revoke_token)
             .on(&self.0, check_token)
             .on(&self.0, read_for_node)
+            .on(&self.0, sign_for_node)
+            .on(&self.0, show_authority)
     }
 
     fn start(&self) -> BoxFuture<'_, Result<(), ApiError>> {
@@ -149,6 +154,43 @@ async fn check_token(
     is_known
         .then_some(Done {})
         .ok_or_else(|| ApiError::new(ErrorCode::Forbidden, "permission denied"))
+}
+
+fn unavailable(text: String) -> ApiError {
+    ApiError::new(ErrorCode::ServiceUnavailable, text)
+}
+
+async fn sign_for_node(
+    secrets: Arc<Secrets>,
+    caller: Caller,
+    request: SignNodeCertificate,
+) -> Result<SecretText, ApiError> {
+    if caller.origin != Origin::Process {
+        return Err(ApiError::new(
+            ErrorCode::Forbidden,
+            "only the node itself gets its certificate",
+        ));
+    }
+    let system = secrets.system().await.map_err(|sealed| unavailable(sealed.text))?;
+    let names = request.names.into_iter().map(|name| name.text).collect();
+    let authority = NodeAuthority::of(&system.rows, secrets.now_ms()).await;
+    let signed = authority.and_then(|authority| authority.sign(names, secrets.now_ms()));
+    signed.map_err(|failure| unavailable(failure.text))
+}
+
+async fn show_authority(
+    secrets: Arc<Secrets>,
+    _: Caller,
+    _: GetNodeAuthority,
+) -> Result<AuthorityReply, ApiError> {
+    // A cluster without an authority answers also while it is sealed.
+    if NODE_AUTHORITY.get(&secrets.unsealer.store, &Only).await?.is_none() {
+        return Ok(AuthorityReply { certificate: None });
+    }
+    let system = secrets.system().await.map_err(|sealed| unavailable(sealed.text))?;
+    let authority = system.rows.get(&NODE_AUTHORITY, &Only).await;
+    let authority = authority.map_err(|failure| unavailable(failure.text))?;
+    Ok(AuthorityReply { certificate: authority.map(|authority| authority.certificate) })
 }
 
 async fn read_for_node(

@@ -39,6 +39,7 @@ use crate::{
 /// The tables that belong to no engine.
 pub(crate) const TABLES: Tables = &[
     &SEAL,
+    &crate::node_authority::NODE_AUTHORITY,
     &MOUNTS,
     &POLICIES,
     &TOKENS,

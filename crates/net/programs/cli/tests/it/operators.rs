@@ -112,7 +112,7 @@ fn a_freeze_needs_two_operators() {
     assert_eq!(code(folder, "eve", &["admin", "uncordon"]), 5);
     assert_eq!(code(folder, "alice", &["log", "rm", "sys/admin", "--yes"]), 5);
     assert_eq!(code(folder, "alice", &["log", "trim", "sys/admin", "--before", "1"]), 5);
-    let by_bob = audit(folder, &["--by", "bob"]);
+    let by_bob = audit(folder, &["--who", "bob"]);
     assert_eq!(by_bob.len(), 2, "{by_bob:?}");
     assert!(by_bob.iter().all(|entry| entry["effect"] == "done" && entry["operator"] == "bob"));
     assert!(audit(folder, &[]).iter().any(|entry| entry["effect"] == "refused"));

@@ -580,6 +580,11 @@ impl<W: Waiter, H: Clone + Send + 'static> Rpc<W, H> {
 }
 
 impl ReplyTo {
+    /// The session on which the call came.
+    pub fn session(self) -> SessionId {
+        self.session
+    }
+
     /// Whether the call has a stream of its own, as all have whose request or response has chunks.
     pub fn has_stream(self) -> bool {
         self.has_stream

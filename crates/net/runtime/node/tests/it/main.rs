@@ -6,6 +6,7 @@ mod budgets;
 mod calls;
 mod channels;
 mod discovery;
+mod guests;
 mod moves;
 mod names;
 mod pair;

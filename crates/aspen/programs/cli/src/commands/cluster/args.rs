@@ -41,6 +41,22 @@ pub(crate) enum ClusterCommand {
     /// Create a cluster of one node: the first one in the ticket.
     #[command(after_help = "Example:\n  aspen-cli --ticket cluster-ticket.txt cluster init")]
     Init,
+    /// Print the command with which one more machine joins.
+    #[command(after_help = "\
+Anyone with an invitation can become a member, and so can read everything. It works once.
+
+Example:
+  aspen-cli cluster invite")]
+    Invite {
+        /// Time in which it can be used, at most 24h.
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = crate::commands::token::parse_life)]
+        expires_in: std::time::Duration,
+    },
+    /// Print the authority of the nodes' TLS certificates, in PEM.
+    #[command(after_help = "\
+Example:
+  aspen-cli cluster authority > ca.pem && curl --cacert ca.pem https://192.0.2.10:7080/readyz")]
+    Authority,
     /// Let a restored cluster run its hooks, schedules, jobs and pipelines.
     ///
     /// They may repeat what the old cluster did after the backup. Stop the old cluster first.

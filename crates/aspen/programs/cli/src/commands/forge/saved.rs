@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use aspen_api::ClusterId;
 use aspen_auth::Token;
-use aspen_client::read_secret_file;
+use aspen_client::{config_folder, read_secret_file};
 use tempfile::NamedTempFile;
 
 use super::failed;
@@ -24,9 +24,7 @@ pub(crate) struct TokenFile(PathBuf);
 impl TokenFile {
     /// `None` if the user has no config folder.
     pub(crate) fn of(cluster: &ClusterId) -> Option<Self> {
-        let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
-        let config = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;
-        Some(Self(config.join("aspen/tokens").join(cluster.to_string())))
+        Some(Self(config_folder()?.join("tokens").join(cluster.to_string())))
     }
 
     pub(crate) fn path(&self) -> &Path {

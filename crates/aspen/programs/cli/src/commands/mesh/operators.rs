@@ -2,27 +2,34 @@
 //!
 //! Nodes have the names and the numbers of members alone. The beginning of an id could mean another node.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_api::cluster::{ClusterMember, GetMembers};
 use aspen_api::kv::Consistency;
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, Intent, MEMBER_CHANGES, OpenLogs};
+use aspen_logs::{ClusterLogs, GetAdminKey, Intent, OpenLogs};
+use aspen_table::{AUDIT, Hex};
 use clap::Subcommand;
 use net_commands::admin::{AdminCommand, run as run_admin};
 use net_commands::audit::{Deed, run as run_audit};
 use net_commands::ice::{IceCommand, run as run_ice};
 use net_commands::operators::{OperatorCommand, Signer, run as run_operator};
+use net_commands::{Mesh, Printer};
 use net_crypto::{EntityKeypair, load_or_create};
+use net_host::MeshKey;
 use rand_core::{OsRng, RngCore};
 
-use super::{Audit, OfNode, Signed};
+use super::{Audit, Globals, OfNode, Signed};
 use crate::commands::cluster::members::member;
 use crate::outcome::Failure;
 
 /// Time for a node that may be off.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// Revisions that a line of the audit may arrive late by: its key has the revision that its node had applied.
+const AUDIT_OVERLAP: u64 = 100_000;
 
 fn new_seed() -> [u8; 32] {
     let mut seed = [0; 32];
@@ -44,8 +51,17 @@ impl<C: Subcommand> Signed<C> {
 }
 
 /// Access for an administrator.
-async fn open(client: &Client) -> Result<ClusterLogs, Failure> {
-    Ok(ClusterLogs::open(client, vec![Intent::Operate {}]).await?)
+async fn open(client: &Client, globals: &Globals) -> Result<(ClusterLogs, Mesh, Printer), Failure> {
+    let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
+    let (mut mesh, printer) = globals.reach(client, logs.gate()).await?;
+    mesh.admin_key = admin_key(client).await?;
+    Ok((logs, mesh, printer))
+}
+
+/// A client does not know the first secret of the mesh, from which this key derives.
+pub(super) async fn admin_key(client: &Client) -> Result<MeshKey, Failure> {
+    let key = client.send(GetAdminKey {}).await?.key.try_into();
+    key.map(MeshKey).map_err(|_| Failure::other("invalid answer from the node"))
 }
 
 pub(super) async fn admin(client: &Client, command: OfNode) -> Result<(), Failure> {
@@ -65,15 +81,13 @@ pub(super) async fn admin(client: &Client, command: OfNode) -> Result<(), Failur
             "name the node with --node MACHINE. See: aspen-cli cluster status",
         ));
     }
-    let logs = open(client).await?;
-    let (mesh, printer) = signed.shared.reach(client, logs.gate()).await?;
+    let (_access, mesh, printer) = open(client, &signed.shared.globals).await?;
     run_admin(&mesh, &signed.signer()?, name.as_deref(), &signed.shared.command, &printer).await?;
     Ok(())
 }
 
 pub(super) async fn ice(client: &Client, command: Signed<IceCommand>) -> Result<(), Failure> {
-    let logs = open(client).await?;
-    let (mesh, printer) = command.shared.reach(client, logs.gate()).await?;
+    let (_access, mesh, printer) = open(client, &command.shared.globals).await?;
     run_ice(&mesh, &command.signer()?, &command.shared.command, &printer).await
 }
 
@@ -81,23 +95,22 @@ pub(super) async fn operator(
     client: &Client,
     command: Signed<OperatorCommand>,
 ) -> Result<(), Failure> {
-    let logs = open(client).await?;
-    let (mesh, printer) = command.shared.reach(client, logs.gate()).await?;
+    let (_access, mesh, printer) = open(client, &command.shared.globals).await?;
     run_operator(&mesh, &command.signer()?, &command.shared.command, &printer).await
 }
 
 pub(super) async fn audit(client: &Client, command: Audit) -> Result<(), Failure> {
-    let logs = open(client).await?;
-    let (mesh, printer) = command.globals.reach(client, logs.gate()).await?;
-    let known = AtomicUsize::new(0);
+    let (_access, mesh, printer) = open(client, &command.globals).await?;
+    let seen = RefCell::new(BTreeSet::<(u64, u64)>::new());
     let changes = async || {
-        let rows =
-            MEMBER_CHANGES.scan().consistency(Consistency::Stale).all(client).await?.complete()?;
-        let new = rows.into_iter().skip(known.load(Ordering::Relaxed)).map(|row| row.value);
-        let new: Vec<_> =
-            new.map(|it| Deed { at_ms: it.at_ms, by: it.by, what: it.what }).collect();
-        known.fetch_add(new.len(), Ordering::Relaxed);
-        Ok(new)
+        let newest = seen.borrow().last().map_or(0, |(revision, _)| *revision);
+        let scan = AUDIT.scan().from(&(Hex(newest.saturating_sub(AUDIT_OVERLAP)), Hex(0)));
+        let rows = scan.consistency(Consistency::Stale).all(client).await?.complete()?;
+        let new =
+            rows.into_iter().filter(|row| seen.borrow_mut().insert((row.key.0.0, row.key.1.0)));
+        Ok(new
+            .map(|row| Deed { at_ms: row.value.at_ms, by: row.value.by, what: row.value.what })
+            .collect())
     };
     run_audit(&mesh, &command.options, changes, &printer).await
 }

@@ -2,8 +2,11 @@
 //!
 //! Invariant: the token is never part of git's configuration or of the arguments of a process.
 
+use std::fs::DirBuilder;
 use std::io::{BufRead, IsTerminal, Read};
 use std::net::IpAddr;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,7 +15,8 @@ use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
 use aspen_auth::{Capability, Token};
 use aspen_client::Client;
 use aspen_forge::Role;
-use aspen_forge::requests::WhoAmI;
+use aspen_identity::WhoAmI;
+use aspen_secrets::GetNodeAuthority;
 use clap::Args;
 use serde_json::json;
 
@@ -46,7 +50,7 @@ pub(crate) struct LoginArguments {
 }
 
 /// The scheme, host and port of a URL. A `*` would give the token to other hosts.
-fn parse_address(url: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_address(url: &str) -> Result<String, &'static str> {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || ".-_:[]".contains(one);
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let host = rest.split('/').next().unwrap_or_default();
@@ -132,7 +136,7 @@ async fn obtain(
         ));
     }
     let holder = client.send(WhoAmI {}).await?.holder;
-    Ok((token, holder.ok_or_else(|| failed("the cluster ignored the token"))?.to_string()))
+    Ok((token, holder.ok_or_else(|| failed("the cluster ignored the token"))?))
 }
 
 fn token_file(ticket: &ClusterTicket) -> Result<TokenFile, Failure> {
@@ -167,21 +171,70 @@ fn remove_helper(key: &str) -> Result<(), Failure> {
     Err(failed(format!("git config failed: {}", why.trim())))
 }
 
-pub(super) async fn login(
+/// The file with the authority of a cluster's certificates.
+fn authority_file(ticket: &ClusterTicket) -> Result<PathBuf, Failure> {
+    Ok(token_file(ticket)?.path().with_extension("pem"))
+}
+
+/// Has git trust the cluster's own authority, for the addresses of its members alone.
+async fn trust_authority(
     client: &Client,
     ticket: &ClusterTicket,
-    source: &TokenSource,
-    LoginArguments { name, mut urls, .. }: LoginArguments,
-) -> Result<Outcome, Failure> {
+    members: &[String],
+) -> Result<(), Failure> {
+    let urls: Vec<_> = members.iter().filter(|url| url.starts_with("https:")).collect();
+    if urls.is_empty() {
+        return Ok(());
+    }
+    let Some(certificate) = client.send(GetNodeAuthority {}).await?.certificate else {
+        return Ok(());
+    };
+    let file = authority_file(ticket)?;
+    let folder = DirBuilder::new().recursive(true).mode(0o700).create(file.with_file_name(""));
+    let written = folder.and_then(|()| std::fs::write(&file, certificate));
+    written.map_err(|error| failed(format!("cannot write {}: {error}", file.display())))?;
+    let set = |url| {
+        git(&["config", "--global", &format!("http.{url}.sslCAInfo"), &file.to_string_lossy()])
+    };
+    urls.into_iter().try_for_each(|url| set(url).map(drop))
+}
+
+/// Undoes [`trust_authority`].
+pub(crate) fn forget_authority(ticket: &ClusterTicket) -> Result<(), Failure> {
+    let file = authority_file(ticket)?;
+    for key in keys_with(r"^http\..*\.sslcainfo$", &file.to_string_lossy())? {
+        git(&["config", "--global", "--unset-all", &key])?;
+    }
+    // It is absent if the cluster has no authority, and it is no secret.
+    let _ = std::fs::remove_file(file);
+    Ok(())
+}
+
+/// The keys of the user's git settings that match a pattern and have a value.
+fn keys_with(pattern: &str, wanted: &str) -> Result<Vec<String>, Failure> {
+    // It fails if it finds nothing.
+    let found = try_git(&["config", "--global", "--null", "--get-regexp", pattern])?;
+    let found = String::from_utf8_lossy(&found.stdout);
+    let entries = found.split('\0').filter_map(|entry| entry.split_once('\n'));
+    Ok(entries.filter(|(_, value)| *value == wanted).map(|(key, _)| key.to_owned()).collect())
+}
+
+/// Saves a token, and has git use it for `urls` and for the addresses of the members. Returns all of them.
+async fn configure(
+    client: &Client,
+    ticket: &ClusterTicket,
+    token: &Token,
+    mut urls: Vec<String>,
+) -> Result<Vec<String>, Failure> {
     let file = token_file(ticket)?;
     let helper = helper(&file)?;
-    git(&["version"])?;
-    let given = source.given().map(|text| parse_token(text.expose())).transpose()?;
-    let (token, name) = obtain(client, given, name).await?;
-    urls.extend(addresses(client).await?.iter().filter_map(|page| parse_address(page).ok()));
+    let members: Vec<_> =
+        addresses(client).await?.iter().filter_map(|page| parse_address(page).ok()).collect();
+    trust_authority(client, ticket, &members).await?;
+    urls.extend(members);
     urls.sort();
     urls.dedup();
-    file.write(&token)?;
+    file.write(token)?;
     for url in &urls {
         let key = format!("credential.{url}.helper");
         remove_helper(&key)?;
@@ -191,6 +244,38 @@ pub(super) async fn login(
         }
     }
     git(&["config", "--global", ALIAS, &remote_helper()])?;
+    Ok(urls)
+}
+
+/// Sets up git for a person who has logged in. Returns its addresses; none if the token allows no repository.
+pub(crate) async fn set_up_git(
+    client: &Client,
+    ticket: &ClusterTicket,
+    token: Token,
+    urls: Vec<String>,
+) -> Result<Vec<String>, Failure> {
+    let rights = &token.claims().capabilities;
+    let is_admin = rights.contains(&Capability::ClusterAdmin {});
+    if !is_admin && !rights.iter().any(|one| one.is_in(&[Scope::Repos])) {
+        return Ok(Vec::new());
+    }
+    git(&["version"])?;
+    let name = token.claims().holder().filter(|_| is_admin).map(str::to_owned);
+    let (token, _) = obtain(client, Some(token), name).await?;
+    configure(client, ticket, &token, urls).await
+}
+
+pub(super) async fn login(
+    client: &Client,
+    ticket: &ClusterTicket,
+    source: &TokenSource,
+    LoginArguments { name, urls, .. }: LoginArguments,
+) -> Result<Outcome, Failure> {
+    let file = token_file(ticket)?;
+    git(&["version"])?;
+    let given = source.given().map(|text| parse_token(text.expose())).transpose()?;
+    let (token, name) = obtain(client, given, name).await?;
+    let urls = configure(client, ticket, &token, urls).await?;
     let (path, expires_ms) =
         (file.path().display(), token.claims().expires_at.saturating_mul(1_000));
     let json =
@@ -209,15 +294,10 @@ pub(super) async fn login(
     Ok(Outcome { note, ..Outcome::new(json, lines.join("\n")) })
 }
 
-pub(super) fn logout(ticket: &ClusterTicket) -> Result<Outcome, Failure> {
+pub(crate) fn logout(ticket: &ClusterTicket) -> Result<Outcome, Failure> {
     let file = token_file(ticket)?;
     let (helper, was_saved) = (helper(&file)?, file.remove()?);
-    // It fails if it finds nothing.
-    let found =
-        try_git(&["config", "--global", "--null", "--get-regexp", r"^credential\..*\.helper$"])?;
-    let found = String::from_utf8_lossy(&found.stdout);
-    let entries = found.split('\0').filter_map(|entry| entry.split_once('\n'));
-    let keys: Vec<_> = entries.filter(|(_, value)| *value == helper).map(|(key, _)| key).collect();
+    let keys = keys_with(r"^credential\..*\.helper$", &helper)?;
     keys.iter().try_for_each(|key| remove_helper(key))?;
     let path = file.path().display().to_string();
     let json = json!({ "was_logged_in": was_saved, "file": path, "git_keys": keys });

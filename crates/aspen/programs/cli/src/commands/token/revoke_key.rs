@@ -135,7 +135,7 @@ async fn list_loss(client: &Client, request: &RevokeTokenKey) -> Result<(), Fail
     Ok(())
 }
 
-fn described(kind: &EndedCredentials) -> Value {
+pub(crate) fn described(kind: &EndedCredentials) -> Value {
     let named = kind.named.iter().map(|one| json!({ "name": one.name, "since_ms": one.since_ms }));
     json!({ "kind": kind.kind, "count": kind.count, "named": named.collect::<Vec<_>>() })
 }

@@ -50,8 +50,8 @@ fn each_request_checks_the_role_for_its_repository() {
         aspen_ci::requests::each_request(&mut probe);
         Vec::from_iter(probe.passed.iter().filter(|(_, kind)| wanted(kind)).map(|(name, _)| *name))
     };
-    // These two name no repository.
-    assert_eq!(passed("repo-admin:other/", |_| true), ["ListRepos", "WhoAmI"]);
+    // This one names no repository.
+    assert_eq!(passed("repo-admin:other/", |_| true), ["ListRepos"]);
     let writes = |kind: &Kind| !matches!(kind, Kind::Read(_));
     assert_eq!(passed("repo-read:", writes), [""; 0]);
     let of_writers =

@@ -189,7 +189,7 @@ fn an_approval_ends_with_its_token() {
     let bob = reviewer(&folder, &node);
     alice.propose("one", "main", ("one", "1\n"));
     bob.cli(&["patch", "approve", "1"]);
-    alice.cli(&["repo", "revoke", "bob"]);
+    alice.cli(&["token", "revoke", "bob"]);
     let token = alice.cli(&["repo", "token", "bob", "--repo", "team/"]);
     alice.fails(&["patch", "merge", "1"], FAILED, "0 of the 1 approvals");
     let listed = &alice.json(&["patch", "ls"])["patches"][0];

@@ -256,6 +256,22 @@ impl Members {
         })
     }
 
+    pub(super) async fn has_caught_up(&self, id: MemberId) -> bool {
+        let learner = self.learner(id).await;
+        learner.is_near && !learner.is_behind
+    }
+
+    /// Changes the voters, and keeps the former ones as learners.
+    pub(super) async fn set_roles(&self, wanted: &[MemberId]) -> Changed {
+        self.consensus.ensure_leader()?;
+        ensure(wanted.contains(&self.consensus.own()), || {
+            conflict("the leader must stay a voter")
+        })?;
+        let voters = self.consensus.members(|members| membership::replaced(members, wanted))?;
+        self.consensus.change(voters, true).await?;
+        Ok(self.state())
+    }
+
     pub(super) async fn change_voters(&self, wanted: &[MemberId]) -> Changed {
         self.consensus.ensure_leader()?;
         let voters = self.consensus.members(|members| membership::replaced(members, wanted))?;

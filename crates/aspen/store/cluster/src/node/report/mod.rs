@@ -192,6 +192,10 @@ impl ClusterNode {
     ///
     /// `FEATURE_DISABLED` if the node was started without the mesh's secret.
     pub fn ticket(&self) -> Result<ClusterTicket, ApiError> {
+        self.ticket_for(false)
+    }
+
+    fn ticket_for(&self, is_guest: bool) -> Result<ClusterTicket, ApiError> {
         let secrets = self.0.consensus.config.mesh_secrets.as_ref().ok_or_else(|| {
             ApiError::new(ErrorCode::FeatureDisabled, "this node holds no mesh secret")
         })?;
@@ -206,15 +210,27 @@ impl ClusterNode {
         peers.truncate(MAX_TICKET_PEERS);
         let mesh = MeshTicket { label: String::new(), peers };
         let cluster_id = cluster_id(secrets.first.as_bytes(), self.0.consensus.peers.cluster());
-        Ok(ClusterTicket { cluster_id, mesh_key, mesh })
+        let ticket = ClusterTicket { cluster_id, mesh_key, mesh };
+        Ok(if is_guest {
+            ticket.for_guests(MeshKey(*secrets.guest_key().as_bytes()))
+        } else {
+            ticket
+        })
     }
 
-    /// The ticket as its text. `FORBIDDEN` for callers that may have only a mesh secret which is about to end.
+    /// The ticket as its text; only callers that know the mesh's secret get it. `FORBIDDEN` for callers that
+    /// may have only a secret which is about to end.
     pub fn ticket_text(&self, caller: Origin) -> Result<TicketResult, ApiError> {
-        let lacks_new_secret = &self.0.consensus.config.lacks_new_secret;
-        let is_old = matches!(caller, Origin::Mesh(caller) if lacks_new_secret(caller.node_id()));
-        ensure(!is_old, old_ticket)?;
-        Ok(TicketResult { ticket: self.ticket()?.to_text() })
+        let config = &self.0.consensus.config;
+        let is_guest = match caller {
+            Origin::Process => false,
+            Origin::Door(_) => true,
+            Origin::Mesh(caller) if (config.is_guest)(caller.node_id()) => true,
+            Origin::Mesh(caller) => {
+                ensure(!(config.lacks_new_secret)(caller.node_id()), old_ticket).map(|()| false)?
+            }
+        };
+        Ok(TicketResult { ticket: self.ticket_for(is_guest)?.to_text() })
     }
 
     /// What the node measures.

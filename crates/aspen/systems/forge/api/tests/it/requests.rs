@@ -4,8 +4,8 @@ use aspen_api::codec::Wire;
 use aspen_api::{Request, RequestVisitor};
 use aspen_forge::requests::{
     ChangeReview, ClearRepo, ConfigureRepo, CreateRepo, FileLine, GetPatchDiff, GetPatchStatus,
-    GetRepo, GetReview, IssueToken, ListRepos, ListReviews, ListTokens, NewSettings, OpenGit,
-    OpenIssue, OpenPatch, RemoveRepo, RevokeTokens, Step, WhoAmI,
+    GetRepo, GetReview, ListRepos, ListReviews, NewSettings, OpenGit, OpenIssue, OpenPatch,
+    RemoveRepo, Step,
 };
 use aspen_forge::{
     Action, Branch, Line, News, Notice, Oid, RepoName, Review, ReviewAction, ReviewKind,
@@ -38,7 +38,6 @@ fn requests() -> Vec<String> {
         requires_run: Some(true),
         secrets: Some(SecretsFor::Approved),
     };
-    let capabilities = vec!["repo-write:a/".parse().unwrap()];
     vec![
         line(&CreateRepo { name: repo(), settings }),
         line(&ConfigureRepo { name: repo(), settings: NewSettings::default() }),
@@ -63,12 +62,8 @@ fn requests() -> Vec<String> {
             limit: 5,
         }),
         line(&GetPatchDiff { repo: repo(), number }),
-        line(&IssueToken { holder: text(), capabilities, ttl_seconds: 60 }),
-        line(&WhoAmI {}),
         line(&OpenGit { repo: repo(), is_push: true }),
         line(&ClearRepo { name: repo() }),
-        line(&ListTokens {}),
-        line(&RevokeTokens { holder: text(), id: Some(title()) }),
         line(&GetPatchStatus { repo: repo(), number }),
     ]
 }

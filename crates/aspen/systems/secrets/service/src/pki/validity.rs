@@ -99,7 +99,7 @@ fn shown(unix_s: u64) -> String {
 }
 
 /// Writes the times into a certificate. It begins `early` seconds before now; 0 is the default.
-pub(super) fn set_times(
+pub(crate) fn set_times(
     params: &mut CertificateParams,
     now_ms: u64,
     early: u64,

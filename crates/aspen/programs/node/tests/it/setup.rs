@@ -1,0 +1,200 @@
+//! `init`, `join` and `login`, as the documents have them. Each machine is an address of the loopback network.
+
+mod access;
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use aspen_api::ClusterTicket;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::process::{self, ticket, until};
+use crate::ran::{Ran, isolated};
+
+/// A machine with a home folder of its own. Its node is killed when this is dropped.
+struct Machine {
+    home: TempDir,
+    host: String,
+    node: Option<Child>,
+}
+
+impl Machine {
+    fn new() -> Self {
+        static NEXT: AtomicU8 = AtomicU8::new(1);
+        let (pid, last) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let host = format!("127.{}.{}.{last}", 100 + pid / 256 % 100, pid % 256);
+        Self { home: TempDir::new().unwrap(), host, node: None }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.path(".local/share/aspen/node")
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        let mut command = isolated(program);
+        command.env("HOME", self.home.path()).current_dir(self.home.path());
+        command.env_remove("XDG_CONFIG_HOME").env_remove("XDG_DATA_HOME");
+        // They would win over the settings of git.
+        command.env_remove("GIT_SSL_CAINFO").env("NO_PROXY", "*").env("no_proxy", "*");
+        command
+    }
+
+    fn node(&self, words: &[&str]) -> Command {
+        let mut command = self.command(Path::new(process::program().get_program()));
+        // The folder is named, since the machine of the tests may have the package.
+        command.args(words).env("ASPEN_DATA_DIR", self.data());
+        if !words.is_empty() {
+            command.args(["--host", &self.host, "--machine", &self.host]);
+        }
+        command
+    }
+
+    fn spawn(&mut self, words: &[&str]) {
+        let [out, log] = ["out", "log"].map(|name| File::create(self.path(name)).unwrap());
+        self.node = Some(self.node(words).stdout(out).stderr(log).spawn().unwrap());
+    }
+
+    /// What `init` or `join` has printed, once it has finished.
+    fn printed(&mut self) -> String {
+        until("the end of the setup", || {
+            let ended = self.node.as_mut().unwrap().try_wait().unwrap();
+            assert_eq!(ended, None, "{}", fs::read_to_string(self.path("log")).unwrap());
+            fs::read_to_string(self.path("out")).ok().filter(|out| out.contains("Ctrl-C"))
+        })
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut node) = self.node.take() {
+            // It may have ended already.
+            let _ = node.kill();
+            node.wait().unwrap();
+        }
+    }
+
+    /// Starts the first node, and logs in. Returns the invitations and the login.
+    fn init(&mut self, flags: &[&str]) -> [String; 3] {
+        self.spawn(&[&["init"], flags].concat());
+        let out = self.printed();
+        let texts =
+            out.split_whitespace().filter(|word| word.starts_with("aspen-") && word.len() > 100);
+        let texts: [String; 3] = texts.map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
+        self.json(&format!("login {}", texts[2]));
+        texts
+    }
+
+    fn cli(&self, line: &str) -> Ran {
+        let mut command = self.command(crate::cli::program());
+        command.args(line.split(' '));
+        Ran::finish(command, b"")
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.cli(&format!("--json {line}")).json()
+    }
+
+    /// A field of a command's result.
+    fn text(&self, line: &str, field: &str) -> String {
+        self.json(line)[field].as_str().unwrap().to_owned()
+    }
+
+    /// Waits until the nodes on these machines are the voters.
+    fn wait_for_voters(&self, machines: &[&Self]) {
+        let id = |it: &&Self| {
+            fs::read_to_string(it.data().join("node_id")).unwrap().trim().parse().unwrap()
+        };
+        let mut wanted: Vec<u64> = machines.iter().map(id).collect();
+        wanted.sort_unstable();
+        until("the voters", || {
+            let status = self.json("cluster status");
+            let voters =
+                status["nodes"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
+            let mut voters: Vec<_> = voters.map(|it| it["node_id"].as_u64().unwrap()).collect();
+            voters.sort_unstable();
+            (voters == wanted).then_some(())
+        });
+    }
+
+    fn refuses(&self, words: &[&str], why: &str) {
+        let ran = Ran::finish(self.node(words), b"");
+        assert!(ran.code == 2 && ran.stderr.contains(why), "{}: {}", ran.code, ran.stderr);
+    }
+}
+
+#[allow(clippy::print_stderr, reason = "the log of a node explains a failure")]
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            eprintln!(
+                "--- {}\n{}",
+                self.host,
+                fs::read_to_string(self.path("log")).unwrap_or_default()
+            );
+        }
+    }
+}
+
+#[test]
+fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
+    let [mut first, mut second, mut third, laptop] = [(); 4].map(|()| Machine::new());
+    let [one, other, login] = first.init(&[]);
+    second.spawn(&["join", &one]);
+    third.spawn(&["join", &other]);
+    assert!(second.printed().contains("is a member") && third.printed().contains("is a member"));
+    first.wait_for_voters(&[&first, &second, &third]);
+    assert_eq!(laptop.text(&format!("login {login}"), "name"), "admin");
+    laptop.json("kv set greeting hello");
+
+    let told: ClusterTicket = laptop.text("cluster ticket", "ticket").parse().unwrap();
+    assert!(told.is_guest() && told.mesh_key != ticket(&first.data()).mesh_key);
+    laptop.refuses(&["--ticket", told.to_text().expose()], "is for clients");
+    laptop.refuses(&["join", &one], "another node has used it");
+    let short = laptop.text("cluster invite --expires-in 1s", "invitation");
+    until("the end of the invitation", || {
+        (laptop.json("table rows invitations")["count"] == 0).then_some(())
+    });
+    laptop.refuses(&["join", &short], "has expired");
+    second.refuses(&["join", &one[..one.len() / 2]], "damaged");
+
+    first.kill();
+    assert_eq!(laptop.cli("kv get greeting").text().trim(), "hello");
+    // Without flags, it still requires tokens.
+    first.spawn(&[]);
+    until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
+    let own = process::ticket_path(&first.data());
+    let refusal =
+        laptop.cli(&format!("--json --ticket {} kv get greeting", own.display())).refusal();
+    assert_eq!(refusal, (5, "UNAUTHORIZED".into()));
+    // The same command starts a member again, and gives out nothing new.
+    first.kill();
+    first.spawn(&["init"]);
+    assert!(!first.printed().contains("aspen-login-"));
+}
+
+#[test]
+fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
+    let [mut first, mut second, mut third, mut fourth] = [(); 4].map(|()| Machine::new());
+    let [one, other, _] = first.init(&["--zone", "a"]);
+    second.spawn(&["join", &one, "--zone", "a"]);
+    until("the use of the invitation", || second.data().join("node_id").exists().then_some(()));
+    second.kill();
+    second.spawn(&["join", &one]);
+    third.spawn(&["join", &other, "--zone", "b"]);
+    second.printed();
+    third.printed();
+    first.wait_for_voters(&[&first, &second, &third]);
+    fourth.spawn(&["join", &first.text("cluster invite", "invitation"), "--zone", "c"]);
+    fourth.printed();
+    // The leader keeps its vote.
+    first.json(&format!("cluster transfer-leader --to {}", third.host));
+    first.wait_for_voters(&[&first, &third, &fourth]);
+    first.json("kv set greeting hello");
+    until("health", || (first.cli("cluster health").code == 0).then_some(()));
+}

@@ -1,0 +1,144 @@
+//! One token at all doors, and the end of a name at all of them.
+
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+
+use super::Machine;
+use crate::process::until;
+use crate::ran::Ran;
+
+/// The ports of a node, with their TLS.
+struct Doors<'m>(&'m Machine);
+
+impl Doors<'_> {
+    fn status(&self, port: u16, path: &str, more: &[&str]) -> u16 {
+        let mut curl = self.0.command(Path::new("curl"));
+        curl.args(["-qsS", "--cacert", "ca.pem", "-o", "/dev/null", "-w", "%{http_code}"]);
+        curl.args(more).arg(format!("https://{}:{port}{path}", self.0.host));
+        let ran = Ran::finish(curl, b"");
+        assert_eq!(ran.code, 0, "{}", ran.stderr);
+        ran.text().parse().unwrap()
+    }
+
+    /// The doors that a token opens.
+    fn opened_by(&self, token: &str) -> String {
+        let [bearer, plain, vault] =
+            ["Authorization: Bearer ", "Authorization: ", "X-Vault-Token: "]
+                .map(|it| format!("{it}{token}"));
+        let (user, refs) = (format!("git:{token}"), "/git/team/app.git/info/refs?service=git");
+        let (key, pair) = (r#"{"key": "YQ=="}"#, r#"{"key": "YQ==", "value": "YQ=="}"#);
+        let tries: [(_, _, _, &[&str]); 7] = [
+            ("metrics", 7080, "/metrics".to_owned(), &["-H", &bearer]),
+            ("browse", 7080, "/repos/team/app".to_owned(), &["-u", &user]),
+            ("clone", 7080, format!("{refs}-upload-pack"), &["-u", &user]),
+            ("push", 7080, format!("{refs}-receive-pack"), &["-u", &user]),
+            ("etcd-get", 2379, "/v3/kv/range".to_owned(), &["-H", &plain, "-d", key]),
+            ("etcd-put", 2379, "/v3/kv/put".to_owned(), &["-H", &plain, "-d", pair]),
+            ("vault", 7080, "/v1/secret/data/app".to_owned(), &["-H", &vault]),
+        ];
+        let open =
+            tries.iter().filter(|(_, port, path, more)| self.status(*port, path, more) == 200);
+        open.map(|(name, ..)| *name).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// A cluster of one node with a repository, a secret, and a policy for developers.
+fn cluster() -> (Machine, String) {
+    let mut node = Machine::new();
+    let [.., login] = node.init(&["--etcd-port", "2379", "--s3-port", "9000"]);
+    let authority =
+        until("the authority", || Some(node.cli("cluster authority")).filter(|ran| ran.code == 0));
+    fs::write(node.path("ca.pem"), authority.stdout).unwrap();
+    node.json("repo create team/app");
+    node.json("secret put app password=x");
+    let policy = r#"{"policy": "path \"secret/*\" { capabilities = [\"read\"] }"}"#;
+    let more = ["-H", &format!("X-Vault-Token: {login}"), "-X", "PUT", "-d", policy];
+    assert_eq!(Doors(&node).status(7080, "/v1/sys/policies/acl/developer", &more), 204);
+    (node, login)
+}
+
+#[test]
+fn each_role_opens_its_doors_until_its_name_is_removed() {
+    let (node, admin) = cluster();
+    let (doors, all) = (Doors(&node), "metrics browse clone push etcd-get etcd-put vault");
+    assert_eq!([doors.opened_by(&admin), doors.opened_by("")], [all, ""]);
+    for (rights, open) in [
+        ("--role admin", all),
+        ("--role developer", all),
+        ("--role viewer", "metrics browse clone etcd-get"),
+        ("--capability full:other/ --capability repo-admin:other/", "metrics"),
+    ] {
+        let token = node.text(&format!("user add alice {rights}"), "token");
+        assert_eq!(doors.opened_by(&token), open, "{rights}");
+        node.json("user rm alice");
+        assert_eq!(doors.opened_by(&token), "", "{rights}");
+    }
+}
+
+#[test]
+fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
+    let ((node, _), laptop) = (cluster(), Machine::new());
+    laptop.json(&format!("login {}", node.text("user add alice --role admin", "login")));
+    assert_eq!(laptop.text("whoami", "role"), "admin");
+    let mut git = laptop.command(Path::new("git"));
+    git.args(["ls-remote", &format!("https://{}:7080/git/team/app.git", node.host)]);
+    assert_eq!(Ran::finish(git, b"").stderr, "");
+    // A login is a guest of the mesh, and reaches logs, files and the commands of operators all the same.
+    for line in
+        ["log create events", "log append events one", "blob put .gitconfig", "daemon ls", "deck"]
+    {
+        assert_eq!(laptop.cli(&format!("--json {line}")).code, 0, "{line}");
+    }
+    for line in [
+        "ice freeze --reason test --yes",
+        "ice thaw",
+        "backup create backups --backup-key-file key",
+    ] {
+        let ran = laptop.cli(line);
+        assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
+    }
+    let billing = laptop.text("token create billing --capability read:billing/", "token");
+    let key = |name: &str| {
+        laptop.cli(&format!("s3 key create --capability full: --name {name}")).text().to_owned()
+    };
+    let opens_s3 = |key: &str| {
+        let values: Vec<_> = key.lines().filter_map(|line| Some(line.split_once('=')?.1)).collect();
+        let more = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &values[..2].join(":")];
+        let more = [&more[..], &["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]].concat();
+        Doors(&node).status(9000, "/", &more) == 200
+    };
+    let (own, of_billing, invitation) =
+        (key("own"), key("billing"), laptop.text("cluster invite", "invitation"));
+    let mut waits = ["kv watch --since 1", "log tail events --from 0"].map(|line| {
+        let (mut command, out) = (laptop.command(crate::cli::program()), laptop.path(&line[..2]));
+        let child = command
+            .args(line.split(' '))
+            .stdout(fs::File::create(&out).unwrap())
+            .stderr(Stdio::null());
+        let child = child.spawn().unwrap();
+        node.json("kv set a one");
+        until(line, || fs::read_to_string(&out).unwrap().contains("one").then_some(()));
+        child
+    });
+    assert!(opens_s3(&own) && opens_s3(&of_billing));
+    assert_eq!(laptop.cli("--json user rm alice").refusal().1, "CONFLICT");
+
+    assert_eq!(node.json("user rm alice")["issued_for_others"][0]["name"], "billing");
+    for wait in &mut waits {
+        assert!(!until("the end of a wait", || wait.try_wait().unwrap()).success());
+    }
+    assert!(!opens_s3(&own) && opens_s3(&of_billing));
+    laptop.refuses(&["join", &invitation], "was revoked");
+    // A new person with the name does not bring the old login back.
+    node.json("user add alice --role admin");
+    assert!(laptop.cli("whoami").stderr.contains("revoked"));
+    assert_eq!(node.text(&format!("--token {billing} whoami"), "name"), "billing");
+    node.json("token revoke billing");
+    assert!(!opens_s3(&of_billing));
+    let audit = node.cli("audit --who alice");
+    for line in ["log in on", "add the program billing with read:billing/", "invite a node"] {
+        assert!(audit.text().contains(line), "{line}: {}", audit.text());
+    }
+    assert!(!audit.text().contains("remove the name"), "a refused request has a line");
+}

@@ -59,6 +59,17 @@ pub trait Member: Send + Sync + 'static {
         self.member_entities().iter().map(EntityId::node_id).collect()
     }
 
+    /// Adds lines to the cluster's audit for a time, each with who has done what. A request that changes
+    /// something declares its line instead.
+    fn audit(
+        &self,
+        _lines: Vec<(String, String)>,
+        _life: core::time::Duration,
+    ) -> BoxFuture<'static, Result<(), ApiError>> {
+        let none = ApiError::new(crate::ErrorCode::FeatureDisabled, "this node keeps no audit");
+        Box::pin(core::future::ready(Err(none)))
+    }
+
     /// Whether this node leads.
     fn is_leader(&self) -> bool {
         self.leader_id() == Some(self.id())

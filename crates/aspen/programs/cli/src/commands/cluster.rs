@@ -125,6 +125,9 @@ pub(super) async fn run(client: &Client, arguments: ClusterArguments) -> Result<
             let pem = client.send(GetNodeAuthority {}).await?.certificate.ok_or_else(none)?;
             Ok(Outcome::new(json!({ "certificate": pem }), pem.trim_end()))
         }
+        ClusterCommand::RotateKeys { keep_seal_key } => {
+            rotation::keys(client, keep_seal_key, printer).await
+        }
         ClusterCommand::Release => super::backup::release(client).await,
         ClusterCommand::Snapshot { of } => {
             let index = ask(client, of.node, TriggerSnapshot {}).await?.snapshot_index;

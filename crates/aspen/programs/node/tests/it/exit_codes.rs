@@ -298,6 +298,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("user rm none", NOT_FOUND),
     ("login", USAGE),
     ("whoami", 0),
+    ("cluster rotate-keys", 0),
     ("cluster invite", UNAVAILABLE),
     ("cluster authority", NOT_FOUND),
     ("token keys", 0),

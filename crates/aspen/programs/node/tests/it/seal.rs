@@ -205,3 +205,44 @@ fn a_node_without_a_quorum_is_not_healthy_for_clients_of_vault() {
         (answer.starts_with("HTTP/1.1 503") && answer.contains("no quorum")).then_some(())
     });
 }
+
+#[test]
+fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
+    let folder = TempDir::new().unwrap();
+    let [[flag, path], [_, second_path]] = ["key-1", "key-2"].map(|name| key_file(&folder, name));
+    let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
+    let (token, cli) = (root_token(&first), Cli::of(&first));
+    let (second, _) = join_with(&folder, "2", &cli, &first, &[&flag, &second_path], &[]);
+    let (third, _) = join_with(&folder, "3", &cli, &first, &[], &[]);
+    [&second, &third].into_iter().for_each(|node| until("the key", || is_unsealed(node)));
+    cli.json(&["secret", "put", "a", "password=hunter2"]).json();
+    let (old, read) = (fs::read_to_string(&path).unwrap(), "GET /v1/secret/data/a");
+    let blob = cli.json(&["blob", "put", &path]).json()["hash"].as_str().unwrap().to_owned();
+
+    let rows = cli.json(&["kv", "count", "__secrets:"]).json()["count"].as_u64().unwrap();
+    assert_eq!(
+        cli.json(&["cluster", "rotate-keys"]).json()["count"],
+        rows - 1,
+        "all but the keyring"
+    );
+    for node in [&first, &second, &third] {
+        until("the new key", || call(node, read, &token, "").contains("hunter2").then_some(()));
+        let written = call(node, "POST /v1/secret/data/b", &token, r#"{"data": {"a": "b"}}"#);
+        assert!(written.starts_with("HTTP/1.1 200"), "{written}");
+    }
+    let new = fs::read_to_string(&path).unwrap();
+    assert!(new.starts_with(&old) && new.lines().count() == 2);
+    assert_eq!(fs::read_to_string(&second_path).unwrap(), new);
+    until("the audit", || cli.run(&["audit"]).text().contains("read secret/data/a").then_some(()));
+
+    drop((first, second, third));
+    fs::write(&path, &old).unwrap();
+    let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
+    assert!(call(&first, read, &token, "").contains("is sealed"));
+    // The new key is enough, also for the blobs, whose key derives from the old one.
+    fs::write(&path, new.lines().last().unwrap()).unwrap();
+    until("the key", || call(&first, read, &token, "").contains("hunter2").then_some(()));
+    until("the blob", || {
+        (Cli::of(&first).run(&["blob", "get", &blob]).text() == old).then_some(())
+    });
+}

@@ -30,6 +30,19 @@ impl Member for ClusterNode {
         self.0.consensus.peers.agreed.latest_wall()
     }
 
+    fn audit(
+        &self,
+        lines: Vec<(String, String)>,
+        life: core::time::Duration,
+    ) -> BoxFuture<'static, Result<(), aspen_api::ApiError>> {
+        let node = self.clone();
+        Box::pin(async move {
+            // Nothing waits for these lines, so they do not take the last room of the disks.
+            Member::check_disk_space(&node)?;
+            node.write_audit(lines, life).await.map(drop)
+        })
+    }
+
     fn check_disk_space(&self) -> Result<(), aspen_api::ApiError> {
         self.0.condition.rooms.get().ensure_ample(self.is_leader())
     }

@@ -212,6 +212,11 @@ request! {
     reply: PluginChanged;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("change plugins");
+    audit: |it| match it.change {
+        Change::Approve {} => Some(format!("approve the permissions of the plugin {}", it.name)),
+        Change::Remove { .. } => Some(format!("remove the plugin {}", it.name)),
+        Change::Enable {} | Change::Disable {} | Change::Rollback {} => None,
+    };
 
     /// Lists the plugins of the cluster.
     pub struct ListPlugins {}

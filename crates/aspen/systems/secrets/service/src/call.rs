@@ -1,7 +1,9 @@
 //! The requests of secrets.
 
 use aspen_api::cluster::Done;
+use aspen_api::limits::MAX_CONTINUATION_TOKEN_BYTES;
 use aspen_api::{Kind, Needs, SecretText, family, numbers, record, request};
+use bytes::Bytes;
 
 use crate::limits::{MAX_JSON_BYTES, MAX_NODE_NAMES, MAX_PATH_BYTES};
 
@@ -40,6 +42,28 @@ record! {
     pub struct AuthorityReply {
         /// Its certificate in PEM; absent if no node has a certificate of the cluster.
         pub certificate: Option<String> [8_192],
+    }
+
+    /// The answer to [`KeepSealKey`].
+    pub struct KeptSealKey {
+        /// Whether the member has a key file.
+        pub has_file: bool,
+    }
+
+    /// The answer to [`RotateKeys`].
+    pub struct RotatedKeys {
+        /// The number of the new key of rows. The first key has the number 1.
+        pub generation: u32,
+    }
+
+    /// The answer to [`ResealRows`].
+    pub struct ResealedRows {
+        /// The rows that have got the newest key.
+        pub count: u32,
+        /// The rows that no key opens.
+        pub damaged_count: u32,
+        /// Where the next page begins; absent after the last one.
+        pub next: Option<Bytes> [MAX_CONTINUATION_TOKEN_BYTES],
     }
 
     /// A name in a certificate.
@@ -136,6 +160,39 @@ request! {
     reply: AuthorityReply;
     kind: |_| Kind::Local;
     needs: |_| Needs::AnyToken;
+
+    /// Has a member add a seal key to its file, before the cluster uses it. `FORBIDDEN` for all but members.
+    pub struct KeepSealKey {
+        /// The key as 64 hexadecimal digits.
+        pub key: SecretText,
+    }
+    number: family::SECRETS, 7;
+    reply: KeptSealKey;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::Admin("store seal keys");
+
+    /// Replaces the key of rows, and the seal key. Rows keep their old keys until [`ResealRows`]. `CONFLICT`
+    /// unless most members with a key file can store the new seal key.
+    pub struct RotateKeys {
+        /// Whether the seal key stays.
+        pub keeps_seal_key: bool,
+    }
+    number: family::SECRETS, 8;
+    reply: RotatedKeys;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("replace the keys of secrets");
+    audit: |it| format!("replace the {} of secrets", if it.keeps_seal_key { "key of rows" } else { "keys" });
+
+    /// Seals a page of rows with the newest key.
+    pub struct ResealRows {
+        /// From the answer before; absent for the first page.
+        pub after: Option<Bytes> [MAX_CONTINUATION_TOKEN_BYTES],
+    }
+    number: family::SECRETS, 9;
+    reply: ResealedRows;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("replace the keys of secrets");
+    next: |_, page| page.next.clone().map(|next| Self { after: Some(next) });
 }
 
 /// Commands, after their mount, that may be repeated: a second answer is as good as the first.

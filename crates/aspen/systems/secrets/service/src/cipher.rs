@@ -1,8 +1,9 @@
 //! The cipher that seals rows: XChaCha20-Poly1305 with a random nonce.
 //!
-//! Layout: a version byte, 24 bytes of nonce, the ciphertext and its tag of 16 bytes. The name of the row is
-//! authenticated too, so that a row cannot take the place of another one.
+//! Layout: the number of the key, from 1, in one byte; 24 bytes of nonce, the ciphertext and its tag of 16 bytes.
+//! The name of the row is authenticated too, so that a row cannot take the place of another one.
 
+use core::cmp::Ordering;
 use core::fmt;
 use core::str::FromStr;
 
@@ -11,10 +12,9 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-const VERSION: u8 = 1;
 const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
-const KEY_BYTES: usize = 32;
+pub(crate) const KEY_BYTES: usize = 32;
 
 /// A key of the cipher. Its text is 64 hexadecimal digits.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,12 +62,22 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// Seals and opens rows with one key.
-pub(crate) struct Cipher(XChaCha20Poly1305);
+/// Seals rows with the newest of its keys, and opens them with any.
+pub(crate) struct Cipher(Vec<XChaCha20Poly1305>);
 
 impl Cipher {
     pub(crate) fn new(key: &SecretKey) -> Self {
-        Self(XChaCha20Poly1305::new((&*key.0).into()))
+        Self::of([key])
+    }
+
+    /// The keys come oldest first.
+    pub(crate) fn of<'k>(keys: impl IntoIterator<Item = &'k SecretKey>) -> Self {
+        Self(keys.into_iter().map(|key| XChaCha20Poly1305::new((&*key.0).into())).collect())
+    }
+
+    /// How the key of a sealed value compares with the newest key.
+    pub(crate) fn age_of(&self, sealed: &[u8]) -> Ordering {
+        sealed.first().map_or(0, |number| usize::from(*number)).cmp(&self.0.len())
     }
 
     /// Seals the value of a row. `None` if it is too long for the cipher: 256 GB.
@@ -76,26 +86,25 @@ impl Cipher {
         OsRng.fill_bytes(&mut nonce);
         // It has its whole size from the start, so that no copy of the value stays in memory.
         let mut sealed = Vec::with_capacity(1 + NONCE_BYTES + value.len() + TAG_BYTES);
-        sealed.push(VERSION);
+        sealed.push(self.0.len().try_into().ok()?);
         sealed.extend(nonce);
         sealed.extend(value);
         let (_, text) = sealed.split_at_mut(1 + NONCE_BYTES);
-        let tag = self.0.encrypt_in_place_detached(XNonce::from_slice(&nonce), row, text).ok()?;
+        let tag =
+            self.0.last()?.encrypt_in_place_detached(XNonce::from_slice(&nonce), row, text).ok()?;
         sealed.extend(tag);
         Some(sealed)
     }
 
     /// Opens the value of a row. `None` if it was sealed with another key or for another row, or is damaged.
     pub(crate) fn open(&self, row: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let (&version, rest) = sealed.split_first()?;
+        let (&number, rest) = sealed.split_first()?;
         let (nonce, rest) = rest.split_at_checked(NONCE_BYTES)?;
         let (text, tag) = rest.split_at_checked(rest.len().checked_sub(TAG_BYTES)?)?;
-        if version != VERSION {
-            return None;
-        }
+        let key = self.0.get(usize::from(number).checked_sub(1)?)?;
         let mut value = Zeroizing::new(text.to_vec());
         let (nonce, tag) = (XNonce::from_slice(nonce), Tag::from_slice(tag));
-        self.0.decrypt_in_place_detached(nonce, row, &mut value, tag).ok()?;
+        key.decrypt_in_place_detached(nonce, row, &mut value, tag).ok()?;
         Some(value)
     }
 }

@@ -17,6 +17,8 @@ use crate::token::{self, DEFAULT, Known, ROOT, TOKENS, Token};
 pub(crate) struct Identity {
     /// The accessor, or the id of a capability token.
     pub(crate) name: String,
+    /// The holder of a capability token.
+    pub(crate) holder: Option<String>,
     pub(crate) text: SecretText,
     pub(crate) policies: Vec<String>,
     /// The token, if it is one of this system.
@@ -82,6 +84,7 @@ impl System {
         }
         let identity = Identity {
             name: known.accessor.clone(),
+            holder: None,
             text: text.clone(),
             policies: known.token.policies.clone(),
             seconds_left: known.token.seconds_left(now_ms),
@@ -141,6 +144,7 @@ impl System {
         policies.push(DEFAULT.to_owned());
         Ok(Identity {
             name: capability.id().to_string(),
+            holder: Some(verified.holder.clone()),
             text: text.clone(),
             policies: policy::names(policies),
             known: None,

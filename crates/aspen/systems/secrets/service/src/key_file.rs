@@ -1,12 +1,14 @@
-//! The file with the cluster's seal key: 64 hexadecimal digits that only their owner reads.
+//! The file with the cluster's seal keys, which only its owner reads: a line of 64 hexadecimal digits for each
+//! key that the cluster has had, oldest first. Older keys open older backups.
 //!
 //! A new key is first written to `FILE.new`, and becomes `FILE` once the cluster uses it. So a crash in between
-//! loses no key, and a file that exists is never replaced: it may have the key of another cluster.
+//! loses no key, and no key is ever removed from a file. The file of another cluster stays unchanged.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use aspen_part::write_private;
 use thiserror::Error;
@@ -54,26 +56,35 @@ impl KeyFile {
 
     /// The keys that the file, or an interrupted start, has left.
     pub(crate) fn keys(&self) -> Result<Vec<SecretKey>, KeyFileError> {
-        let keys = [read(&self.0)?, read(&self.unfinished())?];
-        Ok(keys.into_iter().flatten().collect())
+        Ok([read(&self.0)?, read(&self.unfinished())?].concat())
     }
 
     /// The key for a cluster that has none yet.
     pub(crate) fn candidate(&self) -> Result<SecretKey, KeyFileError> {
-        if let Some(key) = self.keys()?.into_iter().next() {
+        if let Some(key) = self.keys()?.into_iter().next_back() {
             return Ok(key);
         }
         let key = SecretKey::random();
-        write(&self.unfinished(), &key)?;
+        write(&self.unfinished(), std::slice::from_ref(&key))?;
         Ok(key)
     }
 
-    /// Keeps the key that the cluster uses. `false` if the file has another one, which stays there.
-    pub(crate) fn keep(&self, key: &SecretKey) -> Result<bool, KeyFileError> {
-        let is_kept = match read(&self.0)? {
-            Some(kept) => kept == *key,
-            None => write(&self.0, key).map(|()| true)?,
-        };
+    /// Adds the keys of a cluster. `false` if the file has only the keys of another one.
+    pub(crate) fn keep(&self, keys: &[SecretKey]) -> Result<bool, KeyFileError> {
+        // Two writers would lose each other's keys.
+        static WRITING: Mutex<()> = Mutex::new(());
+        let _writing = net_types::lock(&WRITING);
+        let mut all = read(&self.0)?;
+        let (before, is_kept) =
+            (all.len(), all.is_empty() || all.iter().any(|old| keys.contains(old)));
+        for key in keys {
+            if is_kept && !all.contains(key) {
+                all.push(key.clone());
+            }
+        }
+        if all.len() > before {
+            write(&self.0, &all)?;
+        }
         match std::fs::remove_file(self.unfinished()) {
             Err(source) if source.kind() != ErrorKind::NotFound => {
                 Err(KeyFileError::Io { path: self.unfinished(), source })
@@ -87,25 +98,28 @@ impl KeyFile {
     }
 }
 
-fn read(path: &Path) -> Result<Option<SecretKey>, KeyFileError> {
+fn read(path: &Path) -> Result<Vec<SecretKey>, KeyFileError> {
     let io = |source| KeyFileError::Io { path: path.to_owned(), source };
     let found = match path.metadata() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         found => found.map_err(io)?,
     };
     if found.permissions().mode() & 0o077 != 0 {
         return Err(KeyFileError::Exposed(path.to_owned()));
     }
     let text = Zeroizing::new(std::fs::read_to_string(path).map_err(io)?);
-    text.parse().map(Some).map_err(|_| KeyFileError::Damaged(path.to_owned()))
+    let keys: Option<Vec<SecretKey>> =
+        text.split_whitespace().map(|line| line.parse().ok()).collect();
+    keys.filter(|keys| !keys.is_empty()).ok_or_else(|| KeyFileError::Damaged(path.to_owned()))
 }
 
-fn write(path: &Path, key: &SecretKey) -> Result<(), KeyFileError> {
+fn write(path: &Path, keys: &[SecretKey]) -> Result<(), KeyFileError> {
     let io = |source| KeyFileError::Io { path: path.to_owned(), source };
     if let Some(folder) = path.parent() {
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io)?;
     }
-    let text = Zeroizing::new(format!("{}\n", &*key.to_text()));
+    let mut text = Zeroizing::new(String::with_capacity(keys.len() * 65));
+    keys.iter().for_each(|key| text.extend([&key.to_text(), "\n"]));
     write_private(path, &text).map_err(io)
 }
 
@@ -135,10 +149,12 @@ mod tests {
         let key = file.candidate().unwrap();
         assert_eq!(file.candidate().unwrap(), key, "an interrupted start continues with its key");
         assert!(!file.path().exists());
-        assert!(file.keep(&key).unwrap() && file.keep(&key).unwrap());
-        assert_eq!(file.keys().unwrap(), std::slice::from_ref(&key));
-        assert!(!file.keep(&SecretKey::random()).unwrap());
-        assert_eq!(file.keys().unwrap(), [key]);
+        let keys = [key, SecretKey::random()];
+        assert!(file.keep(&keys[..1]).unwrap() && file.keep(&keys[..1]).unwrap());
+        assert!(!file.keep(&keys[1..]).unwrap());
+        assert_eq!(file.keys().unwrap(), keys[..1]);
+        assert!(file.keep(&keys).unwrap() && file.keep(&keys[..1]).unwrap());
+        assert_eq!(file.keys().unwrap(), keys);
         std::fs::set_permissions(file.path(), PermissionsExt::from_mode(0o640)).unwrap();
         assert!(matches!(file.keys(), Err(KeyFileError::Exposed(_))));
     }

@@ -8,6 +8,7 @@
 //! below it, and rights are checked above it. It reads the arguments that it obeys, and the system rejects all
 //! others (`call_arguments.rs`).
 
+mod accesses;
 mod arguments;
 mod audit;
 mod call;
@@ -19,6 +20,7 @@ mod guard;
 mod identity;
 mod key_bytes;
 mod key_file;
+mod keyring;
 mod kv;
 pub mod limits;
 mod listing;
@@ -31,6 +33,7 @@ mod policy;
 mod random;
 mod reply;
 mod revocation;
+mod rotation;
 mod rows;
 mod service;
 mod state;
@@ -43,8 +46,9 @@ mod unsealer;
 
 pub use arguments::parse_seconds;
 pub use call::{
-    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, Operation, ReadNodeSecret,
-    RevokeToken, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, each_request,
+    AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, KeepSealKey, KeptSealKey,
+    Operation, ReadNodeSecret, ResealRows, ResealedRows, RevokeToken, RotateKeys, RotatedKeys,
+    SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, each_request,
 };
 pub use service::{ROOT_TOKEN_FILE, part};
 

@@ -77,3 +77,10 @@ pub const NODE_CERTIFICATE_LIFE: core::time::Duration =
     core::time::Duration::from_secs(45 * 86_400);
 /// Names and addresses in that certificate.
 pub const MAX_NODE_NAMES: usize = 64;
+/// Keys of rows that a cluster can have, one after the other. Each row names its key in one byte.
+pub const MAX_KEY_GENERATIONS: usize = 255;
+/// Different accesses that a node reports to the cluster's audit in an hour, of about 200 bytes each. It counts
+/// the others.
+pub const MAX_REPORTED_ACCESSES: usize = 5_000;
+/// The same for one caller.
+pub const MAX_REPORTED_PER_CALLER: usize = 500;

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::service::{BoxFuture, CLIENT, Member};
-use aspen_api::{RequestFrame, RequestId, Response};
+use aspen_api::{Request, RequestFrame, RequestId, Response, SecretText};
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream;
 use net_node::{CallOptions, MeshNode, NodeId, ServiceName};
 
 use crate::cipher::SecretKey;
 use crate::unsealer::Members;
-use crate::{GetSealKey, SealKeyReply};
+use crate::{GetSealKey, KeepSealKey};
 
 /// Time for a member to answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -19,20 +20,34 @@ const ANSWER: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 8;
 
 /// The other members, as this node knows them.
+#[derive(Clone)]
 pub(crate) struct MeshMembers {
     pub(crate) mesh: MeshNode,
     pub(crate) member: Arc<dyn Member>,
 }
 
 impl MeshMembers {
-    async fn ask_one(&self, member: NodeId) -> Option<SecretKey> {
+    async fn send<R: Request>(&self, member: NodeId, request: &R) -> Option<R::Reply> {
         let service = ServiceName::new(CLIENT).ok()?;
         // The frame says that a member asks, and the other one checks that.
-        let frame = RequestFrame::passed_on(&GetSealKey {}, RequestId::NONE);
+        let frame = RequestFrame::passed_on(request, RequestId::NONE);
         let options = CallOptions { deadline: ANSWER, ..CallOptions::default() };
         let reply = self.mesh.call(member, &service, frame, options).await.ok()?;
-        let answer = Response::<SealKeyReply>::decode(reply.body).ok()?.result.ok()?;
-        answer.key?.expose().parse().ok()
+        Response::<R::Reply>::decode(reply.body).ok()?.result.ok()
+    }
+
+    async fn ask_one(&self, member: NodeId) -> Option<SecretKey> {
+        self.send(member, &GetSealKey {}).await?.key?.expose().parse().ok()
+    }
+
+    /// Has the other members store a key. For each of them: whether it has a file, or `None` after a failure.
+    pub(crate) async fn spread(&self, key: &SecretKey) -> Vec<Option<bool>> {
+        let request = &KeepSealKey { key: SecretText::new(key.to_text().to_string()) };
+        let others =
+            self.member.member_nodes().into_iter().filter(|member| *member != self.mesh.node_id());
+        let asked =
+            others.map(|member| async move { Some(self.send(member, request).await?.has_file) });
+        join_all(asked).await
     }
 }
 

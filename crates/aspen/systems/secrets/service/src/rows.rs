@@ -6,13 +6,14 @@
 
 use std::marker::PhantomData;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Consistency, Lifetime, ScanKeys};
 use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Lineage, Prefix, Revision};
-use aspen_table::{AnyStore, AnyTable, RowKey, Scan, Table, Transactor, Txn};
+use aspen_table::{AnyStore, AnyTable, Only, RowKey, Scan, Table, Transactor, Txn};
 use bytes::Bytes;
+use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -21,6 +22,7 @@ use crate::Failure;
 use crate::cipher::Cipher;
 use crate::failure::{internal, invalid};
 use crate::guard::WriteGuard;
+use crate::keyring::{Keyring, SEAL};
 use crate::limits::MAX_ROW_BYTES;
 
 /// Each change compares the revisions that it has read, so a read need not ask a quorum.
@@ -103,6 +105,12 @@ impl<V: Serialize> Ciphertext<V> {
 
 impl<V: DeserializeOwned> Ciphertext<V> {
     fn open(self, cipher: &Cipher, key: &Key) -> Result<V, Failure> {
+        if cipher.age_of(&self.sealed).is_gt() {
+            return Err(Failure {
+                status: 503,
+                text: "this node lacks the newest key of the secrets; try again".to_owned(),
+            });
+        }
         let json = cipher.open(key.as_bytes(), &self.sealed);
         let json = json.ok_or_else(|| internal("a stored row is damaged"))?;
         // The error of the parser may quote the value.
@@ -125,7 +133,8 @@ impl From<ApiError> for Failure {
 #[derive(Clone)]
 pub(crate) struct Rows {
     store: AnyStore,
-    cipher: Arc<Cipher>,
+    /// With the revision of the keyring that it comes from, if the store has one.
+    cipher: Arc<Mutex<(Arc<Cipher>, Option<Revision>)>>,
     /// Checks each change, if these are the rows of a call.
     guard: Option<Arc<dyn WriteGuard>>,
     /// The id of the mount, if these are the rows of an engine.
@@ -134,7 +143,18 @@ pub(crate) struct Rows {
 
 impl Rows {
     pub(crate) fn new(store: AnyStore, cipher: Cipher) -> Self {
-        Self { store, cipher: Arc::new(cipher), guard: None, mount: String::new() }
+        let cipher = Arc::new(Mutex::new((Arc::new(cipher), None)));
+        Self { store, cipher, guard: None, mount: String::new() }
+    }
+
+    /// Has all clones use the keyring of a revision. Their writes commit only while the store has that keyring,
+    /// so no row gets an old key after its replacement.
+    pub(crate) fn use_keyring(&self, keyring: &Keyring, revision: Revision) {
+        *lock(&self.cipher) = (Arc::new(keyring.cipher()), Some(revision));
+    }
+
+    fn cipher(&self) -> Arc<Cipher> {
+        lock(&self.cipher).0.clone()
     }
 
     /// The same rows for one call.
@@ -158,7 +178,7 @@ impl Rows {
         key: &K,
     ) -> Result<Option<V>, Failure> {
         let row = table.get_with(&self.store, key, READS).await?;
-        row.map(|row| row.value.open(&self.cipher, &table.key(key)?)).transpose()
+        row.map(|row| row.value.open(&self.cipher(), &table.key(key)?)).transpose()
     }
 
     pub(crate) async fn contains<K: RowKey, V>(
@@ -190,7 +210,7 @@ impl Rows {
 
     /// A transaction for reads. Calls make their changes with [`Rows::update`], which asks the guard.
     pub(crate) fn begin(&self) -> SealedTxn {
-        SealedTxn { txn: self.transactor().begin(), cipher: self.cipher.clone() }
+        SealedTxn { txn: self.transactor().begin(), cipher: self.cipher() }
     }
 
     async fn check_write(&self) -> Result<(), Failure> {
@@ -204,10 +224,12 @@ impl Rows {
         mut body: impl FnMut(SealedTxn) -> F,
     ) -> Result<T, Failure> {
         let attempt = |txn: Txn| {
-            let result = body(SealedTxn { txn: txn.clone(), cipher: self.cipher.clone() });
+            let (cipher, keyring) = lock(&self.cipher).clone();
+            let result = body(SealedTxn { txn: txn.clone(), cipher });
             async move {
                 let result = result.await?;
                 if txn.has_writes() {
+                    keyring.into_iter().for_each(|revision| txn.expect(&SEAL, &Only, revision));
                     self.check_write().await?;
                 }
                 Ok(result)

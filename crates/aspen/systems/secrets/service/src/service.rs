@@ -20,11 +20,11 @@ use crate::reply::failed;
 use crate::status::{Status, is_status};
 use crate::system::{Engines, System, TABLES, plain_path};
 use crate::trail::{AuditTrail, Logs};
-use crate::unsealer::{Sealed, Unsealer};
+use crate::unsealer::{Known, Sealed, Unsealed, Unsealer};
 use crate::{
-    AuthorityReply, CallArguments, CheckToken, Failure, GetNodeAuthority, GetSealKey, Operation,
-    ReadNodeSecret, RevokeToken, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate,
-    audit, engines, revocation,
+    AuthorityReply, CallArguments, CheckToken, Failure, GetNodeAuthority, GetSealKey, KeepSealKey,
+    KeptSealKey, Operation, ReadNodeSecret, ResealRows, RevokeToken, RotateKeys, SealKeyReply,
+    SecretsCall, SecretsReply, SignNodeCertificate, audit, engines, revocation,
 };
 
 /// Time between two attempts to write an audit log that has failed.
@@ -38,6 +38,7 @@ pub const ROOT_TOKEN_FILE: &str = "secrets-root-token";
 /// The secrets of a node.
 struct Secrets {
     unsealer: Unsealer,
+    members: MeshMembers,
     system: OnceLock<System>,
     engines: Engines,
     check_token: TokenCheck,
@@ -59,13 +60,14 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
     let (store, root_token) = (site.store.clone(), site.folder.join(ROOT_TOKEN_FILE));
     let logs = Logs::start(&site.folder, site.member.id().0);
     let logs = logs.map_err(|error| InvalidSetting::new("--data-dir", error.to_string()))?;
-    let mut unsealer = Unsealer::new(store, Arc::new(members), file, root_token);
+    let mut unsealer = Unsealer::new(store, Arc::new(members.clone()), file, root_token);
     unsealer.lineage = Lineage::default().bound_to(site.mesh.entity_id());
     if let Some(key) = &site.blob_key {
         unsealer.unlock_blobs_with(key.clone());
     }
     let secrets = Arc::new(Secrets {
         unsealer,
+        members,
         system: OnceLock::new(),
         engines: engines().into(),
         check_token: site.check_token.clone(),
@@ -77,6 +79,8 @@ pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetti
     let (begin, probe) = (secrets.clone().begin(), secrets.clone().probe_audit_log());
     let part =
         Part::default().tables(TABLES).work(begin).work(probe).work(secrets.clone().watch_mounts());
+    let (logs, member) = (secrets.logs.clone(), site.member.clone());
+    let part = part.work(async move { logs.accesses.report(&*member).await });
     let part = secrets.engines.iter().fold(part, |part, engine| part.tables(engine.tables()));
     Ok(part.and(SecretsService(secrets)))
 }
@@ -95,6 +99,17 @@ impl Service for SecretsService {
             .on(&self.0, read_for_node)
             .on(&self.0, sign_for_node)
             .on(&self.0, show_authority)
+            .on(&self.0, keep_seal_key)
+            .on(&self.0, |own, _, request: RotateKeys| async move {
+                own.unsealer
+                    .rotate(own.unsealed().await?, &own.members, request.keeps_seal_key)
+                    .await
+            })
+            .on(&self.0, |own, _, request: ResealRows| async move {
+                own.unsealer
+                    .reseal(own.unsealed().await?, (request.after, own.member.log_time()))
+                    .await
+            })
     }
 
     fn start(&self) -> BoxFuture<'_, Result<(), ApiError>> {
@@ -127,8 +142,19 @@ async fn give_seal_key(
     if !caller.is_service {
         return Err(ApiError::new(ErrorCode::Forbidden, "only members get the seal key"));
     }
-    let key = secrets.unsealer.unsealed.get().map(|unsealed| unsealed.key.to_text());
+    let key = secrets.unsealer.unsealed.get().map(|unsealed| unsealed.key().to_text());
     Ok(SealKeyReply { key: key.map(|text| SecretText::new(text.to_string())) })
+}
+
+async fn keep_seal_key(
+    secrets: Arc<Secrets>,
+    caller: Caller,
+    request: KeepSealKey,
+) -> Result<KeptSealKey, ApiError> {
+    let key = request.key.expose().parse().ok().filter(|_| caller.is_service);
+    let key =
+        key.ok_or_else(|| ApiError::new(ErrorCode::Forbidden, "only members choose the seal key"))?;
+    Ok(KeptSealKey { has_file: secrets.unsealer.keep_next(secrets.unsealed().await?, key)? })
 }
 
 async fn revoke_token(
@@ -261,13 +287,24 @@ impl Secrets {
         self.member.wall().0
     }
 
-    /// Looks for the seal key until there is one, and finishes what an earlier process has left.
+    async fn unsealed(&self) -> Result<&Unsealed, ApiError> {
+        self.unsealer.unseal(self.now_ms()).await.map_err(|sealed| match sealed.known {
+            Known::Absent => ApiError::new(ErrorCode::FeatureDisabled, sealed.text),
+            Known::Nothing | Known::Present => unavailable(sealed.text),
+        })
+    }
+
+    /// Looks for the seal key until there is one, finishes what an earlier process has left, and then follows
+    /// the keys.
     async fn begin(self: Arc<Self>) {
         self.unsealer.run(|| self.now_ms()).await;
         if let Ok(system) = self.system().await
             && let Err(error) = system.clear_removed().await
         {
             tracing::warn!(%error, "the rows of a mount that was disabled are still in the store");
+        }
+        if let Some(unsealed) = self.unsealer.unsealed.get() {
+            self.unsealer.follow(unsealed).await;
         }
     }
 

@@ -22,6 +22,7 @@ use serde_json::Value;
 use crate::failure::{internal, invalid, missing, unknown_path};
 use crate::guard::CallGuard;
 use crate::identity::{Identity, denied};
+use crate::keyring::SEAL;
 use crate::limits::{MAX_JSON_BYTES, MAX_STRANGERS_JSON_BYTES};
 use crate::mounts::Mount;
 use crate::policy::{self, Acl, Rights};
@@ -31,7 +32,6 @@ use crate::rows::Tables;
 use crate::state::{MOUNTS, POLICIES, State, View};
 use crate::token::{DEFAULT, TOKENS};
 use crate::trail::AuditTrail;
-use crate::unsealer::SEAL;
 use crate::{
     Arguments, Call, CallArguments, Engine, Failure, Operation, Rows, SecretsCall, SecretsReply,
 };
@@ -192,6 +192,7 @@ impl System {
         let (lineage, team) = Default::default();
         let task = Task { operation: Operation::Read, path, guard, lineage, team, now_ms };
         task.trail().name_token("node");
+        task.trail().name_holder("(the cluster)");
         task.trail().begin().await?;
         Ok(reply(path, self.behind(guard).mounted(&task, &self.view().await?).await?))
     }
@@ -232,6 +233,7 @@ impl System {
         let (mut who, view) = self.identify(token, task).await?;
         self.sponsor(task, &who.lineage);
         task.trail().name_token(&who.name);
+        who.holder.iter().for_each(|name| task.trail().name_holder(name));
         task.trail().begin().await?;
         if let Some(known) = who.known.take() {
             who.known = Some(self.count_use(known, task.now_ms).await?);

@@ -16,6 +16,7 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
+use crate::accesses::Accesses;
 use crate::arguments::moment;
 use crate::audit::{self, Audit};
 use crate::limits::MAX_RUNNING_CALLS;
@@ -28,6 +29,7 @@ pub(crate) struct Logs {
     pub(crate) audit: Audit,
     /// For callers without valid credentials, so that strangers do not push out the lines of others.
     refused: Audit,
+    pub(crate) accesses: Accesses,
     member: u64,
     running: Arc<Semaphore>,
 }
@@ -37,6 +39,7 @@ impl Logs {
         Ok(Self {
             audit: Audit::start(folder, audit::FILE)?,
             refused: Audit::start(folder, audit::REFUSED_FILE)?,
+            accesses: Accesses::default(),
             member,
             running: Arc::new(Semaphore::new(MAX_RUNNING_CALLS)),
         })
@@ -61,6 +64,9 @@ struct AuditFields {
     client: Option<String>,
     /// The accessor of the token, or the id of a capability token.
     token: Option<String>,
+    /// The holder of a capability token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     operation: &'static str,
     path: String,
     /// The role of a login.
@@ -69,6 +75,19 @@ struct AuditFields {
     /// The accessor of the token that the call has created.
     #[serde(skip_serializing_if = "Option::is_none")]
     new_token: Option<String>,
+}
+
+impl AuditFields {
+    /// Who has done what, for the cluster's audit.
+    fn access(&self, status: u32) -> (String, String) {
+        let token = self.token.as_ref().or(self.new_token.as_ref());
+        let by =
+            self.name.clone().or_else(|| Some(format!("token:{}", token?))).unwrap_or_default();
+        let path = &self.path[..self.path.floor_char_boundary(256)];
+        let failure =
+            if status < 400 { String::new() } else { format!(", which fails with {status}") };
+        (by, format!("{} {path}{failure}", self.operation))
+    }
 }
 
 #[derive(Serialize)]
@@ -112,6 +131,7 @@ impl AuditTrail {
             member: logs.member,
             client,
             token: None,
+            name: None,
             operation: name(call.operation),
             path: shown(&call.path),
             role: None,
@@ -123,6 +143,10 @@ impl AuditTrail {
 
     pub(crate) fn name_token(&self, accessor: &str) {
         lock(&self.facts).token = Some(accessor.to_owned());
+    }
+
+    pub(crate) fn name_holder(&self, name: &str) {
+        lock(&self.facts).name = Some(name.to_owned());
     }
 
     pub(crate) fn name_role(&self, role: &str) {
@@ -171,6 +195,7 @@ impl AuditTrail {
     async fn end(&self, reply: SecretsReply, now_ms: u64) -> SecretsReply {
         let line = self.line("response", now_ms, Some(reply.status));
         if self.has_begun.load(Ordering::Relaxed) {
+            self.logs.accesses.count(line.facts.access(reply.status));
             // Work that was done has its first line. An error now would tell the caller that nothing happened.
             let _ = self.logs.audit.note(&line).await;
             return reply;

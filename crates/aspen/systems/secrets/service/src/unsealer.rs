@@ -8,26 +8,25 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use aspen_api::Revision;
+use aspen_api::kv::Consistency;
 use aspen_api::service::BoxFuture;
 use aspen_part::write_private;
-use aspen_table::{AnyStore, Only, Table};
-use bytes::Bytes;
+use aspen_table::{AnyStore, Only};
 use net_blobs::BlobKey;
 use net_types::Backoff;
 use tokio::time::Instant;
 
-use crate::cipher::{Cipher, SecretKey};
+use crate::cipher::SecretKey;
 use crate::failure::internal;
 use crate::key_file::{KeyFile, KeyFileError};
+use crate::keyring::{Keyring, SEAL};
 use crate::mounts::Mounts;
 use crate::random::{Ticket, hash};
 use crate::rows::READS;
 use crate::state::{MOUNTS, POLICIES, initial_policies};
 use crate::token::{self, ROOT, TOKENS, Token};
 use crate::{Failure, Rows};
-
-/// The key of all other rows, sealed with the cluster's seal key.
-pub(crate) const SEAL: Table<Only, Bytes> = Table::raw("secret_seal", "__secrets:seal");
 
 /// Time after a failure in which calls get the same answer without another attempt.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -47,8 +46,29 @@ pub(crate) trait Members: Send + Sync + 'static {
 
 /// The seal key, and the rows that it opens.
 pub(crate) struct Unsealed {
-    pub(crate) key: SecretKey,
+    /// With the revision of its row.
+    keyring: Mutex<(Keyring, Revision)>,
     pub(crate) rows: Rows,
+}
+
+impl Unsealed {
+    pub(crate) fn keyring(&self) -> (Keyring, Revision) {
+        net_types::lock(&self.keyring).clone()
+    }
+
+    /// The present seal key.
+    pub(crate) fn key(&self) -> SecretKey {
+        self.keyring().0.seal_key
+    }
+
+    /// Uses a keyring, unless a later one is known.
+    pub(crate) fn set_keyring(&self, keyring: Keyring, revision: Revision) {
+        let mut known = net_types::lock(&self.keyring);
+        if known.1 <= revision {
+            self.rows.use_keyring(&keyring, revision);
+            *known = (keyring, revision);
+        }
+    }
 }
 
 /// What a node without a key knows of the cluster's secrets.
@@ -140,7 +160,11 @@ impl Unsealer {
             Ok(unsealed) => {
                 *net_types::lock(&self.complaint) = None;
                 tracing::info!("secrets are unsealed");
-                self.blob_key.iter().for_each(|key| key.set(unsealed.key.as_bytes()));
+                if let (Some(key), Some(first)) =
+                    (&self.blob_key, unsealed.keyring().0.seal_keys().first())
+                {
+                    key.set(first.as_bytes());
+                }
                 Ok(self.unsealed.get_or_init(|| unsealed))
             }
             Err(why) => {
@@ -181,7 +205,10 @@ impl Unsealer {
                 broken(Known::Nothing, format!("the store does not answer: {}", error.message))
             })?;
             if let Some(row) = row {
-                return self.open(&row.value).await;
+                let keyring = self.open(&row.value, None).await?;
+                let rows = Rows::new(self.store.clone(), keyring.cipher());
+                rows.use_keyring(&keyring, row.revision);
+                return Ok(Unsealed { keyring: Mutex::new((keyring, row.revision)), rows });
             }
             let Some(file) = &self.file else {
                 let text = "the cluster has no secrets yet: start a node with --seal-key-file FILE";
@@ -194,26 +221,46 @@ impl Unsealer {
         Err(broken(Known::Absent, "the cluster's secrets are being created: try again".to_owned()))
     }
 
-    /// Opens the row with the key of rows: with the key in the file, or with that of another member.
-    async fn open(&self, row: &[u8]) -> Result<Unsealed, Sealed> {
+    /// Reads the keyring again if it was replaced.
+    pub(crate) async fn refresh(&self, unsealed: &Unsealed) -> Result<(), Sealed> {
+        let row = SEAL.get_with(&self.store, &Only, READS).await;
+        let row = row.map_err(|error| Sealed { known: Known::Nothing, text: error.message })?;
+        if let Some(row) = row.filter(|row| row.revision > unsealed.keyring().1) {
+            unsealed.set_keyring(self.open(&row.value, Some(unsealed.key())).await?, row.revision);
+        }
+        Ok(())
+    }
+
+    /// Follows the replacements of the keys, once the node is unsealed. Never returns.
+    pub(crate) async fn follow(&self, unsealed: &Unsealed) {
+        let mut changes = SEAL.watch(&self.store).consistency(Consistency::Stale);
+        loop {
+            changes.changed().await;
+            let mut backoff = Backoff::new((PAUSE / 20, LONGEST_PAUSE));
+            while let Err(why) = self.refresh(unsealed).await {
+                self.complain(&why);
+                tokio::time::sleep(backoff.pause()).await;
+            }
+            *net_types::lock(&self.complaint) = None;
+        }
+    }
+
+    /// Opens the keyring: with a `known` key, a key in the file, or the key of another member.
+    async fn open(&self, row: &[u8], known: Option<SecretKey>) -> Result<Keyring, Sealed> {
         let sealed = |text: String| Sealed { known: Known::Present, text };
-        let opens = |key: &SecretKey| {
-            let of_rows = Cipher::new(key).open(SEAL.key(&Only).ok()?.as_bytes(), row)?;
-            SecretKey::from_bytes(&of_rows).map(|key| Cipher::new(&key))
-        };
+        let opens = |key: &SecretKey| Keyring::open(key, row);
         let own = self.file.as_ref().map(KeyFile::keys).transpose();
         let own = own.map_err(|error: KeyFileError| sealed(error.to_string()))?.unwrap_or_default();
-        let key = match own.into_iter().find(|key| opens(key).is_some()) {
+        let key = match own.into_iter().chain(known).find(|key| opens(key).is_some()) {
             Some(key) => Some(key),
             None => self.members.ask(&|key| opens(key).is_some()).await,
         };
-        let found = key.and_then(|key| opens(&key).map(|cipher| (key, cipher)));
-        let Some((key, cipher)) = found else {
+        let Some(keyring) = key.as_ref().and_then(opens) else {
             let text = "this node has no seal key, and no member that it can reach has one. Start a node \
                         with --seal-key-file FILE, where FILE is a copy of the cluster's seal key";
             return Err(sealed(text.to_owned()));
         };
-        match self.file.as_ref().map(|file| (file, file.keep(&key))) {
+        match self.file.as_ref().map(|file| (file, file.keep(&keyring.seal_keys()))) {
             Some((file, Ok(false))) => tracing::warn!(
                 "{} has the seal key of another cluster and stays unchanged: name another file with \
                  --seal-key-file",
@@ -222,16 +269,14 @@ impl Unsealer {
             Some((_, Err(error))) => tracing::warn!("the seal key is in memory only: {error}"),
             Some((_, Ok(true))) | None => {}
         }
-        Ok(Unsealed { key, rows: Rows::new(self.store.clone(), cipher) })
+        Ok(keyring)
     }
 
     /// Creates the secrets of a new cluster, unless another node has just done so.
     async fn create(&self, seal_key: &SecretKey, now_ms: u64) -> Result<(), Failure> {
-        let key_of_rows = SecretKey::random();
-        let sealed =
-            Cipher::new(seal_key).seal(SEAL.key(&Only)?.as_bytes(), key_of_rows.as_bytes());
-        let sealed = sealed.ok_or_else(|| internal("the key cannot be sealed"))?;
-        let rows = Rows::new(self.store.clone(), Cipher::new(&key_of_rows));
+        let keyring = Keyring::new(seal_key.clone());
+        let sealed = keyring.sealed().ok_or_else(|| internal("the key cannot be sealed"))?;
+        let rows = Rows::new(self.store.clone(), keyring.cipher());
         let mut root = Token::new(vec![ROOT.to_owned()], 0, now_ms);
         (root.display_name, root.path) = (ROOT.to_owned(), "auth/token/root".to_owned());
         let ticket = self.first.get_or_init(|| Ticket::new(token::PREFIX));
@@ -239,7 +284,7 @@ impl Unsealer {
         // One attempt: after a conflict, another node has created the secrets.
         let txn = rows.begin();
         txn.expect_absent(&SEAL, &Only);
-        txn.write(SEAL.set(&Only, &sealed.into()));
+        txn.write(SEAL.set(&Only, &sealed));
         txn.set(&MOUNTS, &Only, &Mounts::initial())?;
         txn.set(&POLICIES, &Only, &initial_policies())?;
         root.save(&txn, &ticket.accessor, now_ms)?;

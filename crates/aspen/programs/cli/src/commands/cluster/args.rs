@@ -57,6 +57,18 @@ Example:
 Example:
   aspen-cli cluster authority > ca.pem && curl --cacert ca.pem https://192.0.2.10:7080/readyz")]
     Authority,
+    /// Replace the seal key and the key that encrypts secrets, and encrypt all secrets again.
+    #[command(after_help = "\
+The cluster keeps working. Members add the new seal key to their files; older keys stay there for older backups.
+
+Examples:
+  aspen-cli cluster rotate-keys
+  aspen-cli cluster rotate-keys --keep-seal-key     if the nodes cannot write their key files")]
+    RotateKeys {
+        /// Replace only the key that encrypts the secrets.
+        #[arg(long)]
+        keep_seal_key: bool,
+    },
     /// Let a restored cluster run its hooks, schedules, jobs and pipelines.
     ///
     /// They may repeat what the old cluster did after the backup. Stop the old cluster first.

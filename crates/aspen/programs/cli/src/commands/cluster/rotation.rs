@@ -5,6 +5,8 @@ use std::time::Duration;
 use aspen_api::MemberId;
 use aspen_client::Client;
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState};
+use aspen_secrets::{ResealRows, RotateKeys};
+use net_commands::Printer;
 use serde_json::json;
 
 use super::members::known_members;
@@ -83,4 +85,39 @@ fn outcome(text: &str, state: &MeshSecretState, missing: &[(MemberId, String)]) 
 fn refusal(text: &str) -> Failure {
     let message = format!("not changed: {text}; add --force to do it anyway");
     Failure { exit: Exit::Failed, code: "CONFLICT", message }
+}
+
+/// `rotate-keys`.
+pub(super) async fn keys(
+    client: &Client,
+    keeps_seal_key: bool,
+    printer: &Printer,
+) -> Result<Outcome, Failure> {
+    let generation = client.send(RotateKeys { keeps_seal_key }).await?.generation;
+    if !keeps_seal_key {
+        printer.note("the seal key is new. Copy the key file of a member to your safe place: new backups need it");
+    }
+    let (mut pages, mut count, mut damaged) = (client.pages(ResealRows { after: None }), 0, 0);
+    while let Some(page) = pages.next().await {
+        let page = page.map_err(|error| {
+            let failure = Failure::from(error);
+            let message = format!(
+                "some secrets still have the old key: {}. Repeat the command",
+                failure.message
+            );
+            Failure { message, ..failure }
+        })?;
+        if (count + page.count) / 10_000 > count / 10_000 {
+            printer.note(&format!("encrypted {} rows again", count + page.count));
+        }
+        (count, damaged) = (count + page.count, damaged + page.damaged_count);
+    }
+    let json = json!({ "generation": generation, "count": count, "damaged_count": damaged });
+    let outcome =
+        Outcome::new(json, format!("encrypted {count} rows with key number {generation}"));
+    Ok(if damaged == 0 {
+        outcome
+    } else {
+        outcome.with_note(format!("no key opens {damaged} damaged rows")).negative()
+    })
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod faults;
 mod harness;
 mod health;
+mod keys;
 mod members;
 mod probe;
 mod proof;

@@ -176,6 +176,7 @@ request! {
     reply: QueueDeleted;
     kind: |_| Kind::Write;
     needs: |queue| Needs::right(Action::Delete, Over::Name(&queue.name));
+    audit: |it| format!("remove the queue {}", it.name);
 
     /// Adds items, all or none.
     pub struct QueueEnqueue {
@@ -305,6 +306,7 @@ request! {
     reply: ItemsMoved;
     kind: |_| Kind::Write;
     needs: |queue| Needs::right(Action::Delete, Over::Name(&queue.name));
+    audit: |it| format!("purge the queue {}", it.name);
 }
 
 impl Default for QueueSettings {

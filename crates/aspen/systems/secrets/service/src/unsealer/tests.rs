@@ -10,14 +10,14 @@ async fn two_nodes_that_begin_at_the_same_time_end_with_one_key() {
     let (store, folders) = (memory(), [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()]);
     let [first, second] = [0, 1].map(|n| unsealer(&store, &folders[n], None));
     let (a, b) = tokio::join!(first.unseal(1), second.unseal(1));
-    let key = a.as_ref().or(b.as_ref()).unwrap().key.clone();
+    let key = a.as_ref().or(b.as_ref()).unwrap().key();
     let loser = if a.is_ok() { &folders[1] } else { &folders[0] };
     assert!(a.is_err() != b.is_err(), "the other one must ask");
     assert!(!loser.path().join("data/root-token").exists());
     let asks = unsealer(&store, loser, Some(key.clone()));
-    assert_eq!(asks.unseal(1).await.unwrap().key, key);
+    assert_eq!(asks.unseal(1).await.unwrap().key(), key);
     let again = unsealer(&store, loser, None);
-    assert_eq!(again.unseal(1).await.unwrap().key, key, "it is in the file now");
+    assert_eq!(again.unseal(1).await.unwrap().key(), key, "it is in the file now");
 }
 
 #[tokio::test]

@@ -57,6 +57,9 @@ impl Source {
     }
 }
 
+/// Time between two checks of a reader that waits.
+const CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Sends events until there are no more, the reader leaves, or `check` fails.
 pub(crate) async fn follow(
     store: &Store,
@@ -73,7 +76,21 @@ pub(crate) async fn follow(
         Ok(source) => source,
         Err(error) => return pages.send(&Err(error)).await.map_err(RpcFailure::internal),
     };
-    while let Some(page) = source.next(logs, &follow).await.transpose() {
+    let check = &check;
+    // A reader of a quiet log must not stay for ever after it has lost its right.
+    let refusal = || async move {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            check()?;
+        }
+    };
+    loop {
+        let next = tokio::select! {
+            biased;
+            next = source.next(logs, &follow) => next,
+            refusal = refusal() => refusal,
+        };
+        let Some(page) = next.transpose() else { break };
         let page = page.and_then(|page| check().map(|()| page));
         pages.send(&page).await.map_err(RpcFailure::internal)?;
         if page.is_err() {

@@ -22,9 +22,9 @@ const CALLERS: [&str; 4] = ["anyone", "token", "viewer", "developer"];
 const PIECES: [&[u8]; 7] =
     [b"\x01a", b"\x01", b"\x03a/a", b"\x03a-1", &[1; 32], b"\x00", b"\x04a/a/1"];
 
-/// The first bytes that begin with `start` and that `decode` takes.
+/// Bytes that begin with `start` and that `decode` takes. Each `order` tries the pieces in other orders.
 fn example(
-    start: &[u8],
+    (start, order): (&[u8], usize),
     decode: &dyn Fn(&[u8]) -> Result<(), DecodeError>,
     tries: &mut u32,
 ) -> Option<Vec<u8>> {
@@ -32,7 +32,9 @@ fn example(
     match decode(start) {
         Ok(()) => Some(start.to_vec()),
         Err(DecodeError::Truncated { .. }) if start.len() < 400 => {
-            PIECES.iter().find_map(|piece| example(&[start, piece].concat(), decode, tries))
+            let mut pieces =
+                PIECES.iter().cycle().skip(order * (start.len() + 7) % 101).take(PIECES.len());
+            pieces.find_map(|piece| example((&[start, piece].concat(), order), decode, tries))
         }
         Err(_) => None,
     }
@@ -58,7 +60,8 @@ impl Sender {
 impl RequestVisitor for Sender {
     fn visit<R: Request>(&mut self) {
         let decode = |bytes: &[u8]| R::from_bytes(bytes.to_vec().into());
-        let bytes = example(b"", &|bytes| decode(bytes).map(drop), &mut 1_000_000);
+        let bytes = (0..101)
+            .find_map(|order| example((b"", order), &|bytes| decode(bytes).map(drop), &mut 2_000));
         let request =
             decode(&bytes.unwrap_or_else(|| panic!("add a piece for {}", R::NAME))).unwrap();
         let passes = |client: &Client| {

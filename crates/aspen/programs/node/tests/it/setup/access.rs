@@ -23,13 +23,11 @@ impl Doors<'_> {
 
     /// The doors that a token opens.
     fn opened_by(&self, token: &str) -> String {
-        let [bearer, plain, vault] =
-            ["Authorization: Bearer ", "Authorization: ", "X-Vault-Token: "]
-                .map(|it| format!("{it}{token}"));
+        let [plain, vault] =
+            ["Authorization: ", "X-Vault-Token: "].map(|it| format!("{it}{token}"));
         let (user, refs) = (format!("git:{token}"), "/git/team/app.git/info/refs?service=git");
         let (key, pair) = (r#"{"key": "YQ=="}"#, r#"{"key": "YQ==", "value": "YQ=="}"#);
-        let tries: [(_, _, _, &[&str]); 7] = [
-            ("metrics", 7080, "/metrics".to_owned(), &["-H", &bearer]),
+        let tries: [(_, _, _, &[&str]); 6] = [
             ("browse", 7080, "/repos/team/app".to_owned(), &["-u", &user]),
             ("clone", 7080, format!("{refs}-upload-pack"), &["-u", &user]),
             ("push", 7080, format!("{refs}-receive-pack"), &["-u", &user]),
@@ -61,13 +59,13 @@ fn cluster() -> (Machine, String) {
 #[test]
 fn each_role_opens_its_doors_until_its_name_is_removed() {
     let (node, admin) = cluster();
-    let (doors, all) = (Doors(&node), "metrics browse clone push etcd-get etcd-put vault");
+    let (doors, all) = (Doors(&node), "browse clone push etcd-get etcd-put vault");
     assert_eq!([doors.opened_by(&admin), doors.opened_by("")], [all, ""]);
     for (rights, open) in [
         ("--role admin", all),
         ("--role developer", all),
-        ("--role viewer", "metrics browse clone etcd-get"),
-        ("--capability full:other/ --capability repo-admin:other/", "metrics"),
+        ("--role viewer", "browse clone etcd-get"),
+        ("--capability full:other/ --capability repo-admin:other/", ""),
     ] {
         let token = node.text(&format!("user add alice {rights}"), "token");
         assert_eq!(doors.opened_by(&token), open, "{rights}");

@@ -10,7 +10,7 @@ write() {
     echo '{"triggers": {"refs": "sample*"},
         "stages": [{"name": "all", "jobs": [{"name": "test", "script": "true"}]}]}' >.aspen/ci.json
     git add .aspen && git commit -qm 'Add a pipeline'
-    git push -q "http://git:$ASPEN_TOKEN@$HTTP/git/probe/ci.git" "HEAD:refs/heads/$SAMPLE"
+    git push -q "$SCHEME://git:$ASPEN_TOKEN@$HTTP/git/probe/ci.git" "HEAD:refs/heads/$SAMPLE"
 }
 
 # A run starts a moment after its push, so a missing run means "ask again".

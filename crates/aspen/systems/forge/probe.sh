@@ -3,7 +3,7 @@ RIGHTS="repo-write:probe/forge"
 
 prepare() { aspen-cli repo show probe/forge || aspen-cli repo create probe/forge; }
 
-url() { echo "http://git:$ASPEN_TOKEN@$HTTP/git/probe/forge.git"; }
+url() { echo "$SCHEME://git:$ASPEN_TOKEN@$HTTP/git/probe/forge.git"; }
 
 write() {
     aspen-cli issue create "$SAMPLE" --repo probe/forge

@@ -1,5 +1,7 @@
 # A change of the mesh secret that is not finished: the old and the new ticket must both keep working.
 RIGHTS="full:mesh-secret/"
+# A ticket for guests has no secret.
+export ASPEN_TICKET=${MEMBER_TICKET:-}
 
 prepare() {
     aspen-cli --json cluster status | grep -o '[0-9a-f]\{64\}' >members

@@ -7,5 +7,5 @@ write() {
     tunnel=$!
     read -r _ _ address <&3 || wait $tunnel
     trap 'kill $tunnel' EXIT
-    http "http://$address/healthz"
+    http "$SCHEME://$address/healthz"
 }

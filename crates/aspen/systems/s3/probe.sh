@@ -4,7 +4,7 @@ FLAGS="--s3-port 0"
 s3() {
     . ./key
     http --aws-sigv4 aws:amz:us-east-1:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \
-        -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "http://$S3/$1" "${@:2}"
+        -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$SCHEME://$S3/$1" "${@:2}"
 }
 
 prepare() {

@@ -3,7 +3,7 @@ RIGHTS="policy:probe"
 
 prepare() {
     aspen-cli transit create probe
-    http -X PUT -H "X-Vault-Token: $ASPEN_TOKEN" "http://$HTTP/v1/sys/policies/acl/probe" -d '{"policy":
+    http -X PUT -H "X-Vault-Token: $ASPEN_TOKEN" "$SCHEME://$HTTP/v1/sys/policies/acl/probe" -d '{"policy":
         "path \"+/+/probe*\" { capabilities = [\"create\", \"read\", \"update\"] }"}'
 }
 

@@ -109,6 +109,17 @@ impl Node {
         Self::spawn(command, folder).unwrap()
     }
 
+    /// Starts a new node with `init` or `join`, and waits until that has finished.
+    pub(crate) fn set_up(folder: &Path, words: &[&str]) -> Self {
+        let (mut command, port) = (program(), first_port(folder).unwrap().to_string());
+        command.args(words).args(["--bind-port", &port, "--data-dir"]).arg(folder);
+        command.env("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");
+        let node = Self::spawn(command, folder).unwrap();
+        let is_done = || ["founding", "joining"].iter().all(|file| !folder.join(file).exists());
+        until("the end of the setup", || is_done().then_some(()));
+        node
+    }
+
     fn spawn(mut command: Command, folder: &Path) -> Result<Self, (ExitStatus, String)> {
         command.envs(first_port(folder).map(|port| ("ASPEN_BIND_PORT", port.to_string())));
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();

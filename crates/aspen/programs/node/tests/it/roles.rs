@@ -1,4 +1,5 @@
-//! Each request against each role. `roles.txt` has the weakest caller that may send a request.
+//! Each request against each role. `roles.txt` has the callers that may send a request. An administrator
+//! may send all.
 //!
 //! The requests have the shortest values that can be decoded, so most of them name the thing `a`.
 
@@ -15,12 +16,13 @@ use crate::cli::Cli;
 use crate::open_requests::declaring;
 use crate::process::Node;
 
-/// Each of these may do all that those before it may. The rest is for administrators.
-const CALLERS: [&str; 4] = ["anyone", "token", "viewer", "developer"];
+/// Without a token; with all rights for another prefix; and with each role.
+const CALLERS: [&str; 4] = ["stranger", "neighbour", "viewer", "developer"];
 
-/// Pieces of requests: a name, a number or a tag, the name of a repository, a job's id, a key, and nothing.
+/// Pieces of requests: a name, a number or a tag, the name of a repository, a job's id, a key, nothing, and the
+/// source of a hook.
 const PIECES: [&[u8]; 7] =
-    [b"\x01a", b"\x01", b"\x03a/a", b"\x03a-1", &[1; 32], b"\x00", b"\x04a/a/1"];
+    [b"\x01a", b"\x01", b"\x03a/a", b"\x03a-1", &[1; 32], b"\x00", b"\x04kv:a"];
 
 /// Bytes that begin with `start` and that `decode` takes. Each `order` tries the pieces in other orders.
 fn example(
@@ -44,16 +46,15 @@ struct Sender {
     runtime: Runtime,
     /// One for each of [`CALLERS`], and last one with a revoked token.
     clients: Vec<Client>,
-    weakest: BTreeMap<&'static str, &'static str>,
+    callers: BTreeMap<&'static str, String>,
 }
 
 impl Sender {
     fn note(&mut self, name: &'static str, passes: &[bool]) {
         let (revoked, passes) = passes.split_last().unwrap();
-        assert!(passes.is_sorted(), "{name}: a weaker caller may do more: {passes:?}");
         assert_eq!(*revoked, passes[0], "{name}: a revoked token counts as none");
-        let first = passes.iter().position(|passes| *passes);
-        self.weakest.insert(name, first.map_or("admin", |at| CALLERS[at]));
+        let callers = CALLERS.iter().zip(passes).filter(|(_, passes)| **passes);
+        self.callers.insert(name, callers.map(|(caller, _)| format!(" {caller}")).collect());
     }
 }
 
@@ -134,15 +135,17 @@ fn each_request_lets_in_the_roles_of_its_line() {
         runtime.block_on(async { Client::connect(&ticket, options) }).unwrap()
     };
     let clients = [None].into_iter().chain(tokens).map(connect).collect();
-    let mut sender = Sender { runtime, clients, weakest: BTreeMap::new() };
+    let mut sender = Sender { runtime, clients, callers: BTreeMap::new() };
     each_request(&mut sender);
 
-    let declared = declaring("number: family::");
+    let mut declared = declaring("needs: |");
+    // The macro has no name, and the program lacks the example of a system.
+    declared.retain(|name| !["", "AddVisits"].contains(&name.as_str()));
     let missing: Vec<_> =
-        declared.iter().filter(|name| !sender.weakest.contains_key(name.as_str())).collect();
+        declared.iter().filter(|name| !sender.callers.contains_key(name.as_str())).collect();
     assert!(missing.is_empty(), "add the crate of {missing:?} to each_request");
     let mut table = String::new();
-    sender.weakest.iter().for_each(|(name, weakest)| writeln!(table, "{name} {weakest}").unwrap());
+    sender.callers.iter().for_each(|(name, callers)| writeln!(table, "{name}:{callers}").unwrap());
     let known = include_str!("roles.txt");
     let new: Vec<_> = table.lines().filter(|line| known.lines().all(|old| old != *line)).collect();
     assert!(table == known, "check these lines, and change roles.txt:\n{}", new.join("\n"));

@@ -16,6 +16,10 @@ use crate::ran::{Ran, isolated};
 /// The members that each drill begins with.
 pub(super) const NODES: [u64; 3] = [1, 2, 3];
 
+/// The files of a cluster from `init` that its clients need.
+const GUEST_TICKET: &str = "guest.ticket";
+const AUTHORITY: &str = "ca.pem";
+
 /// Commands that a shell runs before it starts a program, such as those that give it a fake clock.
 #[derive(Default)]
 pub(super) struct Shells {
@@ -54,6 +58,47 @@ impl Cluster {
         cluster
     }
 
+    /// The same with `init` and `join`. All ports have TLS, and all clients are guests.
+    pub(super) fn init(folder: &Path, flags: Vec<String>) -> Self {
+        let (shells, running) = Default::default();
+        let cluster = Self { folder: folder.to_owned(), flags, shells, running };
+        cluster.set_up(
+            1,
+            &["init", "--output-root-token", folder.join("root.token").to_str().unwrap()],
+        );
+        for id in [2, 3] {
+            cluster.set_up(
+                id,
+                &["join", cluster.admin("cluster invite")["invitation"].as_str().unwrap()],
+            );
+        }
+        retry("three voters", || {
+            let status = cluster.admin("cluster status");
+            let voters =
+                status["nodes"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
+            (voters.count() == NODES.len()).then_some(()).ok_or_else(|| status.to_string())
+        });
+        let authority = cluster.admin("cluster authority");
+        fs::write(folder.join(AUTHORITY), authority["certificate"].as_str().unwrap()).unwrap();
+        let login = cluster.admin("token renew admin --login");
+        let ticket = aspen_client::ticket_from(login["login"].as_str().unwrap()).unwrap();
+        net_crypto::write_private(&folder.join(GUEST_TICKET), ticket.to_text().expose()).unwrap();
+        cluster
+    }
+
+    fn set_up(&self, id: u64, words: &[&str]) {
+        let flags = self.flags_of(id);
+        let flags = flags.iter().map(String::as_str).chain(["--host", "127.0.0.1"]);
+        self.keep(
+            id,
+            Node::set_up(&self.data(id), &words.iter().copied().chain(flags).collect::<Vec<_>>()),
+        );
+    }
+
+    fn has_guests(&self) -> bool {
+        self.folder.join(GUEST_TICKET).exists()
+    }
+
     /// Starts a new node, and adds it to the cluster.
     pub(super) fn add_learner(&self, id: u64) {
         let member = *self.running().keys().next().unwrap();
@@ -73,13 +118,21 @@ impl Cluster {
         self.folder.join(id.to_string())
     }
 
-    fn start_with(&self, id: u64, more: &[&str]) {
+    fn flags_of(&self, id: u64) -> Vec<String> {
         let (number, seal_key) = (id.to_string(), self.data(id).with_extension("seal"));
-        let mut flags = vec!["--require-token-auth", "--http-port", "0", "--node-id", &number];
+        let mut flags = vec!["--require-token-auth=true", "--http-port", "0", "--node-id", &number];
         flags.extend(["--seal-key-file", seal_key.to_str().unwrap(), "--machine", &number]);
-        flags.extend(self.flags.iter().map(String::as_str).chain(more.iter().copied()));
+        flags.into_iter().map(str::to_owned).chain(self.flags.iter().cloned()).collect()
+    }
+
+    fn start_with(&self, id: u64, more: &[&str]) {
+        let flags = self.flags_of(id);
+        let flags: Vec<_> = flags.iter().map(String::as_str).chain(more.iter().copied()).collect();
         let shell = self.shells.nodes.get(&id).map_or(":", String::as_str);
-        let mut node = Node::start_after(&self.data(id), shell, &flags);
+        self.keep(id, Node::start_after(&self.data(id), shell, &flags));
+    }
+
+    fn keep(&self, id: u64, mut node: Node) {
         node.log_to(&self.data(id).with_extension("log"));
         self.running().insert(id, Running { node, takes_clients: true });
     }
@@ -119,7 +172,18 @@ impl Cluster {
             .filter_map(|line| line.split_once("a door is open: ")?.1.split_once('='));
         let mut all: Addresses = doors.map(|(name, at)| (name.to_uppercase(), at.into())).collect();
         all.push(("HTTP".into(), node.field("http")));
-        all.push(("ASPEN_TICKET".into(), ticket_path(node.folder()).display().to_string()));
+        let of_member = ticket_path(node.folder());
+        let (scheme, of_client) = match self.has_guests() {
+            true => ("https", self.folder.join(GUEST_TICKET)),
+            false => ("http", of_member.clone()),
+        };
+        let authority =
+            ["CURL_CA_BUNDLE", "GIT_SSL_CAINFO"].map(|name| (name, self.folder.join(AUTHORITY)));
+        let files = [("ASPEN_TICKET", of_client), ("MEMBER_TICKET", of_member)]
+            .into_iter()
+            .chain(authority);
+        all.extend(files.map(|(name, path)| (name.into(), path.display().to_string())));
+        all.push(("SCHEME".into(), scheme.into()));
         Some(all)
     }
 
@@ -131,8 +195,10 @@ impl Cluster {
     /// The text of a new token.
     pub(super) fn token(&self, name: &str, rights: &[String]) -> String {
         let key = self.data(1).join("node_key");
-        let mut words =
-            vec!["token", "create", "--name", name, "--key-file", key.to_str().unwrap()];
+        let mut words = vec!["token", "create", name];
+        if !self.has_guests() {
+            words.extend(["--key-file", key.to_str().unwrap()]);
+        }
         words.extend(rights.iter().flat_map(|right| ["--capability", right]));
         let ran = self.run(&words);
         assert_eq!(ran.code, 0, "{}", ran.stderr);

@@ -2,16 +2,17 @@
 
 use tempfile::TempDir;
 
-use super::cluster::{NODES, Shells};
+use super::cluster::{Cluster, NODES, Shells};
 use super::harness::Drill;
 use crate::fake_clock::FakeClock;
 use crate::full_disk::SmallDisk;
 
 /// Two rounds of each probe, and no more, keep this drill short on a busy machine.
+/// Its cluster comes from `init`.
 #[test]
 fn the_leader_is_killed_during_one_round() {
     let folder = TempDir::new().unwrap();
-    let drill = Drill::start(&folder, Shells::default());
+    let drill = Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags));
     drill.write_all();
     let leader = drill.cluster.leader();
     std::thread::scope(|scope| {

@@ -92,11 +92,16 @@ impl Drop for StopOnDrop<'_> {
 impl Drill {
     /// Forms a cluster of three in `folder`, and prepares each probe.
     pub(super) fn start(folder: &TempDir, shells: Shells) -> Self {
+        Self::start_on(folder, |flags| Cluster::form(folder.path(), flags, shells))
+    }
+
+    /// The same for a cluster that `form` starts with the flags of the probes.
+    pub(super) fn start_on(folder: &TempDir, form: impl FnOnce(Vec<String>) -> Cluster) -> Self {
         static TURN: Mutex<()> = Mutex::new(());
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let probes = Probe::chosen();
         let flags = probes.iter().flat_map(|probe| probe.flags.clone()).collect();
-        let cluster = Cluster::form(folder.path(), flags, shells);
+        let cluster = form(flags);
         let writer = |probe: Probe| {
             let folder = folder.path().join("probes").join(&probe.name);
             std::fs::create_dir_all(&folder).unwrap();

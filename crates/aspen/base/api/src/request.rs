@@ -42,6 +42,7 @@ pub trait Request: Wire + Clone + Debug + Send + Sync + 'static {
     fn needs(&self) -> Needs<'_>;
 
     /// Its line in the cluster's audit, such as `remove the repository team/app`. It must hold no secret.
+    /// It starts with `set up` for something that keeps working without its creator, such as a hook.
     fn audit(&self) -> Option<String> {
         None
     }

@@ -163,6 +163,7 @@ impl Connection {
         let find =
             move || Some(ticket::find(given.as_deref(), context.as_deref(), named_by).ok()?.ticket);
         client.follow_ticket(&target.ticket, find);
+        let is_about_members = matches!(command, OfCluster::Cluster(_));
         let outcome = async {
             if commands::shows_log_times(&command, is_json) {
                 dates::read_clocks(&client).await?;
@@ -171,7 +172,7 @@ impl Connection {
         };
         let outcome = outcome.await;
         if let (Some(context), Ok(_)) = (in_context, &outcome) {
-            commands::context::refresh(&client, context, &target).await;
+            commands::context::refresh(&client, (context, &target), is_about_members).await;
         }
         client.shutdown().await;
         outcome.map_err(|failure| match (file, in_context) {

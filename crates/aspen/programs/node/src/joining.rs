@@ -19,6 +19,8 @@ use crate::identity::IdentityError;
 use crate::run_error::RunError;
 
 const FILE: &str = "joining";
+/// Time for the cluster to accept an invitation.
+const PATIENCE: Duration = Duration::from_secs(10);
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -54,7 +56,9 @@ pub(crate) async fn redeem(
     (members, secret): (&ClusterTicket, &str),
 ) -> Result<(), RunError> {
     // Under a passing identity: a guest's session must not outlast this in the node's name.
-    let client = Client::connect(members, ClientOptions::default());
+    // All members of a cluster may start with `join`, and none must wait long for the others.
+    let client =
+        Client::connect(members, ClientOptions { deadline: PATIENCE, ..ClientOptions::default() });
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
     let signature = node.sign(REDEEM_DOMAIN, secret.as_bytes()).to_vec();
     let (secret, key) = (SecretText::new(secret.to_owned()), node.entity_id());

@@ -77,7 +77,15 @@ fn for_setup(flag: Arg) -> Arg {
 /// A node whose folder and settings are ready.
 pub(crate) struct Setup {
     layout: Layout,
-    is_first: bool,
+    arrival: Arrival,
+}
+
+/// How a node gets into its cluster.
+enum Arrival {
+    First,
+    Invited,
+    /// Its invitation is used up, so the cluster may have removed it since.
+    Returning,
 }
 
 /// The flags after `init` or `join`, as they were typed.
@@ -120,7 +128,7 @@ pub(crate) async fn init() -> Result<Setup, RunError> {
         first_login::begin(folder)?;
     }
     layout.save(&text)?;
-    Ok(Setup { layout, is_first: true })
+    Ok(Setup { layout, arrival: Arrival::First })
 }
 
 /// The address of this machine from which a member is reached.
@@ -153,6 +161,7 @@ pub(crate) async fn join(invitation: String) -> Result<Setup, RunError> {
     let (folder, unfinished) = (&layout.data, joining::ticket(&layout.data)?);
     let known = unfinished.clone().or_else(|| TicketFile::read(folder));
     let is_ours = known.as_ref().is_some_and(|known| known.cluster_id == members.cluster_id);
+    let mut is_invited = true;
     if !is_ours && (known.is_some() || Identity::has_started(folder)?) {
         if !layout.is_service || has_many_members(folder) {
             return Err(RunError::Setup(format!(
@@ -166,18 +175,18 @@ pub(crate) async fn join(invitation: String) -> Result<Setup, RunError> {
         layout.create(&new)?;
         joining::redeem(&new, &Identity::key(&new)?, (&members, secret)).await?;
         layout.replace_data(&new, &text)?;
-    } else if !is_ours || unfinished.is_some() {
+    } else {
         layout.create(folder)?;
         // No start may find the ticket without the settings that require tokens.
         layout.save(&text)?;
         match joining::redeem(folder, &Identity::key(folder)?, (&members, secret)).await {
-            // An earlier attempt may have made the node a member. The start finds that out.
-            Err(_) if is_ours => {}
+            // An earlier attempt may have made the node a member. An unfinished start finds that out.
+            Err(_) if is_ours => is_invited = unfinished.is_some(),
             redeemed => redeemed?,
         }
     }
     layout.save(&text)?;
-    Ok(Setup { layout, is_first: false })
+    Ok(Setup { layout, arrival: if is_invited { Arrival::Invited } else { Arrival::Returning } })
 }
 
 impl Setup {
@@ -199,9 +208,12 @@ impl Setup {
     pub(crate) async fn finish(&self) -> Result<(), RunError> {
         let Layout { data, file, is_service } = &self.layout;
         let sudo = if *is_service { "sudo " } else { "" };
-        let mut text = match self.is_first {
-            true => first_login::finish(data, sudo).await?,
-            false => "This machine is a member of the cluster. The cluster has three voters once it has three \
+        let mut text = match self.arrival {
+            Arrival::Returning => "This node has joined the cluster before, and starts with its data. If `aspen-cli \
+                                   cluster status` does not list it, repeat the command with a new invitation.\n"
+                .to_owned(),
+            Arrival::First => first_login::finish(data, sudo).await?,
+            Arrival::Invited => "This machine is a member of the cluster. The cluster has three voters once it has three \
                       members, and five once it has five. See them with: aspen-cli cluster status\n"
                 .to_owned(),
         };

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use net_node::NodeId;
-use net_node::wall_clock;
+use net_node::{MeshNode, NodeId, wall_clock};
 use net_reconcile::{Paused, Reconciler};
 use net_redex::{ADMIN_LOG, Log, Logs, LogsError};
 use net_types::UnixMillis;
@@ -35,7 +34,7 @@ pub(crate) struct Follower {
     pub(crate) own: NodeId,
     pub(crate) logs: Logs,
     pub(crate) reconciler: Reconciler,
-    pub(crate) mesh: MeshKey,
+    pub(crate) node: MeshNode,
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     pub(crate) due: watch::Sender<Option<UnixMillis>>,
     /// When this node was asked about its maintenance, until it has answered.
@@ -116,7 +115,7 @@ impl Follower {
 
     /// Follows one log until another one has its name, or events were lost.
     async fn follow_log(&self, log: &Log, mut paused: Option<Paused>) {
-        let (mut admin, mut next) = (Admin::new(self.mesh), 0);
+        let (mut admin, mut next) = (Admin::new(MeshKey::of(&self.node)), 0);
         let mut events = log.follow(0);
         let mut replaced = pin!(self.logs.listed(ADMIN_LOG, Some(log.id())));
         let (mut end, mut asked) = (None, pin!(end_of(log)));

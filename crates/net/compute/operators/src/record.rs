@@ -179,7 +179,8 @@ impl core::fmt::Debug for EntryId {
 pub struct MeshKey(pub [u8; 32]);
 
 impl MeshKey {
-    /// The key of the mesh that a node is in.
+    /// The key of the mesh that a node is in. Ask for it at each use: a node that has just joined a cluster
+    /// learns the mesh's first secret after its start, and before it finds any log.
     pub fn of(node: &MeshNode) -> Self {
         Self(node.derive_key(MESH_DOMAIN, b""))
     }

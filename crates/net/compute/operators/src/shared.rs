@@ -64,7 +64,6 @@ struct SharedState {
     node: MeshNode,
     logs: Logs,
     reconciler: Reconciler,
-    mesh: MeshKey,
     /// Until when this node is to be empty, while it is in maintenance and has not reported.
     due: watch::Sender<Option<UnixMillis>>,
     /// When this node was asked about its maintenance, until it has answered.
@@ -96,17 +95,16 @@ impl Operators {
             node: node.clone(),
             logs: logs.clone(),
             reconciler: reconciler.clone(),
-            mesh: MeshKey::of(node),
             due: watch::Sender::default(),
             asked: watch::Sender::default(),
             notes,
             reports,
             last_ms: Arc::default(),
         };
-        let SharedState { logs, reconciler, mesh, due, asked, .. } = shared.clone();
+        let SharedState { logs, reconciler, due, asked, .. } = shared.clone();
         let (own, paused, standing) =
             (node.node_id(), reconciler.pause(), watch::Sender::default());
-        let follower = Follower { own, logs, reconciler, mesh, due, asked, standing };
+        let follower = Follower { own, logs, reconciler, node: node.clone(), due, asked, standing };
         follower.remember(&file);
         let changes = follower.standing.subscribe();
         let tasks = vec![
@@ -121,9 +119,9 @@ impl Operators {
 
     /// Accepts only entries with a valid signature for the mesh of a node, also those of newer programs.
     pub fn entry_check(node: &MeshNode) -> EntryCheck {
-        let mesh = MeshKey::of(node);
+        let node = node.clone();
         Arc::new(move |event| {
-            Entry::from_newer(event.clone()).is_ok_and(|it| it.verify(mesh).is_ok())
+            Entry::from_newer(event.clone()).is_ok_and(|it| it.verify(MeshKey::of(&node)).is_ok())
         })
     }
 
@@ -188,7 +186,7 @@ impl SharedState {
     async fn append(&self, log: &str, statement: &Statement) -> Result<(), LogsError> {
         let log = self.logs.open_or_create(log, Settings::default()).await?;
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
-        let entry = statement.seal(self.mesh, self.node.entity_id(), sign);
+        let entry = statement.seal(MeshKey::of(&self.node), self.node.entity_id(), sign);
         log.append(entry.to_bytes()).await.map(drop)
     }
 

@@ -120,9 +120,13 @@ fn list() -> Outcome {
 
 /// Saves the present members, so that the login outlasts the machines that it has named. A failure only delays
 /// that.
-pub(crate) async fn refresh(client: &Client, context: &Context, target: &Target) {
+pub(crate) async fn refresh(
+    client: &Client,
+    (context, target): (&Context, &Target),
+    is_urgent: bool,
+) {
     let age = context.file().metadata().and_then(|it| it.modified()).map(|at| at.elapsed());
-    if matches!(age, Ok(Ok(age)) if age < REFRESH_AFTER) {
+    if !is_urgent && matches!(age, Ok(Ok(age)) if age < REFRESH_AFTER) {
         return;
     }
     let Ok(identity) = client.send_within(WhoAmI {}, REFRESH_TIME).await else { return };

@@ -1,12 +1,15 @@
 //! `user`: the people of a cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_auth::Capability;
 use aspen_client::Client;
 use aspen_identity::{AddName, ListNames, RemoveName, RemovedName, UserRole, WhoAmI};
+use aspen_table::AUDIT;
 use clap::Subcommand;
 use net_console::Table;
+use net_types::visible;
 use serde_json::json;
 
 use super::held::shown_time;
@@ -143,6 +146,21 @@ pub(super) async fn remove(
     let done =
         if is_dry_run { "nothing was changed".to_owned() } else { format!("{name} is removed") };
     let mut outcome = table(json, &rows, "").with_note(done);
+    match settings(client, &name).await {
+        Ok(settings) if settings.is_empty() => {}
+        Ok(settings) => {
+            outcome.json["set_up"] = json!(settings);
+            outcome = outcome.and_note(&format!(
+                "{name} has set up the following. Backups stop, and health says so. The rest keeps working if it \
+                 still exists, so check where it sends data:\n  {}",
+                settings.iter().map(|what| visible(what)).collect::<Vec<_>>().join("\n  ")
+            ));
+        }
+        Err(error) => {
+            outcome =
+                outcome.and_note(&format!("cannot tell which hooks {name} has set up: {error}"));
+        }
+    }
     if !issued.is_empty() {
         let others: Vec<_> =
             issued.iter().map(|it| format!("{} --id {:.12}", it.holder, it.id)).collect();
@@ -153,4 +171,14 @@ pub(super) async fn remove(
         ));
     }
     Ok(outcome)
+}
+
+/// What a name has set up, as far as the audit remembers.
+async fn settings(client: &Client, name: &str) -> Result<BTreeSet<String>, aspen_api::ApiError> {
+    let (mut scan, mut all) = (AUDIT.scan(), BTreeSet::new());
+    while let Some(page) = scan.next_page(client).await? {
+        let own = page.values().filter(|line| line.by.split('/').next() == Some(name));
+        all.extend(own.filter_map(|line| Some(line.what.strip_prefix("set up ")?.to_owned())));
+    }
+    Ok(all)
 }

@@ -163,7 +163,16 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     laptop.refuses(&["join", &short], "has expired");
     second.refuses(&["join", &one[..one.len() / 2]], "damaged");
 
+    // A node that has joined reads and signs the commands of operators from its first start.
+    until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
+    let maintenance = |verb: &str, of: &Machine| {
+        laptop.cli(&format!("admin {verb}-maintenance --node {}", of.host))
+    };
+    until("a maintenance", || (maintenance("enter", &second).code == 0).then_some(()));
     first.kill();
+    until("the leader", || (laptop.cli("kv set other 1").code == 0).then_some(()));
+    assert_ne!(maintenance("enter", &first).code, 0, "a node that is away is checked too");
+    until("its end", || (maintenance("exit", &second).code == 0).then_some(()));
     assert_eq!(laptop.cli("kv get greeting").text().trim(), "hello");
     // Without flags, it still requires tokens.
     first.spawn(&[]);
@@ -197,4 +206,14 @@ fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
     first.wait_for_voters(&[&first, &third, &fourth]);
     first.json("kv set greeting hello");
     until("health", || (first.cli("cluster health").code == 0).then_some(()));
+
+    // A removed node returns only with a new invitation.
+    first.json(&format!("cluster remove {}", second.host));
+    second.kill();
+    second.spawn(&["join", &one]);
+    assert!(!second.printed().contains("is a member"));
+    second.kill();
+    second.spawn(&["join", &first.text("cluster invite", "invitation")]);
+    assert!(second.printed().contains("is a member"));
+    assert_eq!(first.json("cluster status")["nodes"].as_array().unwrap().len(), 4);
 }

@@ -389,7 +389,11 @@ impl Guard for ClusterNode {
     fn admit(&self, kind: Kind) -> Result<(), ApiError> {
         self.0.condition.ensure_serving()?;
         match kind {
-            Kind::Local | Kind::Node | Kind::Once => Ok(()),
+            Kind::Local | Kind::Once => Ok(()),
+            // Clients would take it for their way to logs and blobs.
+            Kind::Node => {
+                ensure(!self.0.voter_probe.is_removed(), || self.0.voter_probe.no_leader())
+            }
             Kind::Read(_) | Kind::Write | Kind::Membership => {
                 self.ensure_initialized()?;
                 self.0.condition.ensure_sound()?;

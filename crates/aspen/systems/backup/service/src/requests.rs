@@ -128,6 +128,7 @@ request! {
     reply: BackupPage;
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::Admin("back up the cluster");
+    audit: |it| it.after.is_none().then(|| "read all rows for a backup".to_owned());
 
     /// Keeps all blobs that rows have needed from now on, for half an hour.
     pub struct PauseSweep {
@@ -153,7 +154,7 @@ request! {
     reply: BackupSchedule;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("schedule backups");
-    audit: |it| format!("schedule backups to {}", it.schedule.location);
+    audit: |it| format!("set up backups to {}", it.schedule.location);
 
     /// Removes a schedule. Its backups stay. `NOT_FOUND` if there is none.
     pub struct RemoveBackupSchedule {

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::cluster::Done;
+use aspen_api::codec::Wire;
+use aspen_api::kv::Consistency;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_part::Site;
+use aspen_api::{ApiError, ErrorCode, Lineage, invalid};
+use aspen_part::{Site, has_ended};
 use aspen_schedules::{Calendar, When};
 use aspen_table::{Column, Table};
 use data_encoding::HEXLOWER;
@@ -41,6 +43,9 @@ pub(crate) struct Stored {
     pub(crate) schedule: BackupSchedule,
     /// The key of the archive, sealed with the first mesh secret.
     key: String,
+    /// The lineage of the caller that has chosen the location and the key, in hexadecimal digits.
+    #[serde(default)]
+    owner: String,
 }
 
 /// By location.
@@ -155,6 +160,7 @@ pub(crate) async fn set(
     let mut nonce = [0; 32];
     OsRng.fill_bytes(&mut nonce);
     let key = &HEXLOWER.encode(&site.mesh.secrets().first.seal(DOMAIN, nonce, key.as_bytes()));
+    let owner = &HEXLOWER.encode(&site.lineage(&caller).await?.to_bytes());
     let others = SCHEDULES
         .scan()
         .all(&site.store)
@@ -177,7 +183,7 @@ pub(crate) async fn set(
         txn.set(
             &SCHEDULES,
             &schedule.location,
-            &Stored { schedule: schedule.clone(), key: key.clone() },
+            &Stored { schedule: schedule.clone(), key: key.clone(), owner: owner.clone() },
         );
         Ok(schedule)
     });
@@ -217,8 +223,19 @@ pub(crate) async fn list(
 /// Makes one backup. A folder without the archive is an error: it may not be mounted on this member.
 async fn back_up(
     site: &Site,
-    Stored { schedule, key }: &Stored,
+    Stored { schedule, key, owner }: &Stored,
 ) -> Result<(Archive, Manifest), Failure> {
+    // A schedule gives all data to its owner. It stays as a fault, so that backups do not end unnoticed.
+    let owner =
+        HEXLOWER.decode(owner.as_bytes()).ok().and_then(|it| Lineage::from_bytes(it.into()).ok());
+    let owner =
+        owner.ok_or_else(|| Failure::other("its row is damaged; set the schedule again"))?;
+    if has_ended(&owner, &site.store, Consistency::Linearizable).await? {
+        return Err(Failure::other(
+            "the name or key that has set the schedule was removed, and may have its backup key. Set a schedule with \
+             a new location and a new key, and remove this one",
+        ));
+    }
     aspen_mesh_secret::ensure_followed(site).await?;
     let key = HEXLOWER
         .decode(key.as_bytes())

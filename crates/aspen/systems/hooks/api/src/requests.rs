@@ -152,6 +152,7 @@ request! {
     reply: HookAdded;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("add hooks");
+    audit: |it| format!("set up the hook {}", it.hook.name);
 
     /// Removes a hook with its URLs, and cancels the pending calls of its URL or plugin.
     pub struct RemoveHook {

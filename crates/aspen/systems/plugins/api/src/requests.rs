@@ -199,6 +199,10 @@ request! {
     reply: PluginInstalled;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("install plugins");
+    audit: |it| {
+        let manifest = serde_json::from_str::<serde_json::Value>(&it.manifest).unwrap_or_default();
+        (!it.is_check_only).then(|| format!("set up the plugin {}", manifest["name"].as_str().unwrap_or("?")))
+    };
 
     /// Changes an installed plugin. `NOT_FOUND` if there is none with this name; `CONFLICT` if there is no
     /// version to approve or to go back to, or if other plugins stand in the way.

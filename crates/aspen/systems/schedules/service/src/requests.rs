@@ -134,6 +134,7 @@ request! {
     reply: Schedule;
     kind: |_| Kind::Write;
     needs: |set| Needs::Rights(vec![right(&set.spec.job_type), EXISTING]);
+    audit: |it| format!("set up the schedule {}", it.spec.name);
 
     /// Reads a schedule.
     pub struct GetSchedule {

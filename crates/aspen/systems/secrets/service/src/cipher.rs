@@ -1,6 +1,6 @@
 //! The cipher that seals rows: XChaCha20-Poly1305 with a random nonce.
 //!
-//! Layout: the number of the key, from 1, in one byte; 24 bytes of nonce, the ciphertext and its tag of 16 bytes.
+//! Layout: a byte with the number of the key, 24 bytes of nonce, the ciphertext and its tag of 16 bytes.
 //! The name of the row is authenticated too, so that a row cannot take the place of another one.
 
 use core::cmp::Ordering;

@@ -1,7 +1,7 @@
 //! Begins a drain or a maintenance. The node decides whether the mesh can do without it.
 
 use net_daemons::DaemonsError;
-use net_health::Question;
+use net_health::{Question, Status};
 use net_node::NodeId;
 use net_operators::limits::MAINTENANCE_ANSWER_TIME;
 use net_operators::{Applied, Command, Verdict};
@@ -57,6 +57,17 @@ pub(super) async fn drain(
     left.map_err(|error| failure("the node is cordoned and keeps its daemons", error))
 }
 
+/// Has another node check the maintenance of a node that is away. Its copies are missing already.
+async fn check_absent(mesh: &Mesh, node: NodeId, printer: &Printer) -> Result<(), Failure> {
+    let mut verdict =
+        mesh.verdict(&Question { without: vec![node.0], is_for_good: false }, printer).await?;
+    verdict.faults.retain(|fault| fault.status > Status::Degraded);
+    match verdict.faults.is_empty() {
+        true => Ok(()),
+        false => Err(declined("nothing was changed", node, verdict.lines(), printer)),
+    }
+}
+
 /// Begins a maintenance. A node that is away cannot be asked, and has nothing to give up.
 pub(super) async fn enter(
     mesh: &Mesh,
@@ -68,6 +79,8 @@ pub(super) async fn enter(
     let (node, for_ms, drain_ms) = (id.0, millis(options.lasts), millis(options.drain_for));
     if options.force && is_there {
         warn(mesh, id, printer).await?;
+    } else if !options.force && !is_there {
+        check_absent(mesh, id, printer).await?;
     }
     if options.force || !is_there {
         let forced = Command::ForceMaintenance { node, for_ms, drain_ms };

@@ -310,7 +310,7 @@ impl<'c> Changer<'c> {
         }
         if !left.is_empty() && voters < SAFE_VOTERS {
             let text = format!(
-                "warning: with fewer than {SAFE_VOTERS} voters, the loss of one stops the cluster"
+                "warning: while it has fewer than {SAFE_VOTERS} voters, the loss of one stops the cluster"
             );
             outcome = outcome.and_note(&text);
         }

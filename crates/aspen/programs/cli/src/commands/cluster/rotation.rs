@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use aspen_api::ClusterTicket;
 use aspen_api::MemberId;
+use aspen_api::cluster::GetClusterTicket;
 use aspen_client::Client;
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState};
 use aspen_secrets::{ResealRows, RotateKeys};
@@ -36,6 +38,9 @@ fn named(members: &[(MemberId, String)]) -> String {
 /// Creates a new secret, and waits until all members have it.
 pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
     let mut own = client.node().watch_secrets();
+    let ticket = client.send(GetClusterTicket {}).await.ok();
+    let ticket = ticket.and_then(|it| it.ticket.expose().parse::<ClusterTicket>().ok());
+    let is_guest = ticket.is_some_and(|ticket| ticket.is_guest());
     let mut state = client.send(ChangeMeshSecret {}).await?;
     let mut missing = lacking(client, &state).await?;
     let end = tokio::time::Instant::now() + PATIENCE;
@@ -45,8 +50,9 @@ pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
         missing = lacking(client, &state).await?;
     }
     // The next command reads the ticket file again, which the node is about to write.
-    let is_renewed = tokio::time::timeout(TICKET_PATIENCE, own.changed()).await.is_ok();
+    let is_renewed = is_guest || tokio::time::timeout(TICKET_PATIENCE, own.changed()).await.is_ok();
     let mut note = match missing.is_empty() {
+        true if is_guest => "Logins stay valid. Now run `aspen-cli cluster rotate-secret --finish`".to_owned(),
         true => "Give clients the new ticket from `aspen-cli cluster ticket`. Then run `aspen-cli cluster \
                  rotate-secret --finish`: old tickets become invalid"
             .to_owned(),

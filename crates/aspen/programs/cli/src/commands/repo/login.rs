@@ -247,7 +247,8 @@ async fn configure(
     Ok(urls)
 }
 
-/// Sets up git for a person who has logged in. Returns its addresses; none if the token allows no repository.
+/// Has git use the token of a login, so that both end together. Returns its addresses; none if the token allows
+/// no repository.
 pub(crate) async fn set_up_git(
     client: &Client,
     ticket: &ClusterTicket,
@@ -260,8 +261,9 @@ pub(crate) async fn set_up_git(
         return Ok(Vec::new());
     }
     git(&["version"])?;
-    let name = token.claims().holder().filter(|_| is_admin).map(str::to_owned);
-    let (token, _) = obtain(client, Some(token), name).await?;
+    if let Some(url) = urls.iter().chain(&addresses(client).await?).find(|url| is_exposed(url)) {
+        return Err(failed(format!("git would send your login to {url} without encryption")));
+    }
     configure(client, ticket, &token, urls).await
 }
 

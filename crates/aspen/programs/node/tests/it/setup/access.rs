@@ -119,10 +119,17 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         until(line, || fs::read_to_string(&out).unwrap().contains("one").then_some(()));
         child
     });
+    laptop.json("hook add mine --on kv:none --job none --force");
     assert!(opens_s3(&own) && opens_s3(&of_billing));
     assert_eq!(laptop.cli("--json user rm alice").refusal().1, "CONFLICT");
 
-    assert_eq!(node.json("user rm alice")["issued_for_others"][0]["name"], "billing");
+    let removed = node.json("user rm alice");
+    assert_eq!(removed["issued_for_others"][0]["name"], "billing");
+    assert_eq!(
+        removed["ended"].as_array().unwrap().iter().find(|it| it["kind"] == "token").unwrap()["count"],
+        1
+    );
+    assert_eq!(removed["set_up"], serde_json::json!(["the hook mine"]));
     for wait in &mut waits {
         assert!(!until("the end of a wait", || wait.try_wait().unwrap()).success());
     }

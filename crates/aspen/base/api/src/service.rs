@@ -25,8 +25,8 @@ use net_types::{EntityId, Instant};
 
 use crate::cluster::HealthReason;
 use crate::{
-    ApiError, KeySet, Kind, Level, NamedRight, Needs, RequestFrame, RequestId, Revision, Role,
-    Scope,
+    ApiError, ErrorCode, KeySet, Kind, Level, NamedRight, Needs, RequestFrame, RequestId, Revision,
+    Role, Scope,
 };
 
 pub use interceptor::Interceptor;
@@ -48,6 +48,19 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Ends with an error if a caller is not let in after all.
 pub type Confirmation = BoxFuture<'static, Result<(), ApiError>>;
+
+/// A line of the audit about work that has begun. Its function marks it as done, or with `false` deletes it.
+pub struct OpenLine(pub Box<dyn FnOnce(bool) -> BoxFuture<'static, ()> + Send>);
+
+impl OpenLine {
+    /// Notes how the work has ended. The line stays open after an error that leaves the effect unknown.
+    pub async fn close(self, error: Option<ErrorCode>) {
+        use ErrorCode::{InternalError, SessionExpired, Timeout};
+        if !matches!(error, Some(Timeout | SessionExpired | InternalError)) {
+            self.0(error.is_none()).await;
+        }
+    }
+}
 
 /// When a service starts, relative to others, and which families it may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -179,16 +192,14 @@ pub trait Guard: Send + Sync + 'static {
         Box::pin(core::future::pending())
     }
 
-    /// Writes a line of the audit before a request is carried out, so that no change lacks its line. The
-    /// future that it gives takes the line back.
+    /// Writes a line of the audit before a request is carried out, so that no change lacks its line.
     fn audit(
         &self,
         _caller: &Caller,
         _what: String,
-    ) -> BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>> {
-        Box::pin(core::future::ready(Ok(
-            Box::pin(core::future::ready(())) as BoxFuture<'static, ()>
-        )))
+    ) -> BoxFuture<'static, Result<OpenLine, ApiError>> {
+        let none = OpenLine(Box::new(|_| Box::pin(core::future::ready(()))));
+        Box::pin(core::future::ready(Ok(none)))
     }
 
     /// Whether this node answers requests of a kind now: it is not stopping, belongs to a cluster

@@ -20,15 +20,17 @@ record! {
         pub by: String [BY_BYTES],
         /// What, such as `remove db-2`.
         pub what: String [WHAT_BYTES],
+        /// Whether it has succeeded. If not, it still runs, or was cut off and may have had an effect.
+        pub is_done: bool,
     }
 }
 
 impl AuditLine {
-    /// A line whose texts are cut to their limits.
+    /// A line about something that is not done yet. Its texts are cut to their limits.
     pub fn new(at_ms: u64, mut by: String, mut what: String) -> Self {
         by.truncate(by.floor_char_boundary(BY_BYTES));
         what.truncate(what.floor_char_boundary(WHAT_BYTES));
-        Self { at_ms, by, what }
+        Self { at_ms, by, what, is_done: false }
     }
 }
 
@@ -38,4 +40,5 @@ pub const AUDIT: Table<(Hex, Hex), AuditLine> =
         Column::date("at_ms", |_, line| Some(line.at_ms)),
         Column::text("by", |_, line| line.by.clone()),
         Column::text("what", |_, line| line.what.clone()),
+        Column::flag("is_done", |_, line| line.is_done),
     ]);

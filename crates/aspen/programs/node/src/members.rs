@@ -119,11 +119,9 @@ impl MemberGuard for Guard {
     ) -> BoxFuture<'a, Changed> {
         Box::pin(async move {
             // The line comes first, since a leader that removes itself writes nothing afterwards.
-            let retraction = self.member()?.node.note_change(caller, what).await?;
+            let line = self.member()?.node.note_change(caller, what).await?;
             let changed = change.await;
-            if changed.as_ref().is_err_and(|error| error.code != ErrorCode::Timeout) {
-                retraction.await;
-            }
+            line.close(changed.as_ref().err().map(|error| error.code)).await;
             changed
         })
     }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::cluster::{GetHealth, HealthCheck};
-use aspen_api::service::Caller;
+use aspen_api::service::Member;
 use aspen_client::{Client, ClientOptions, read_ticket_file};
 use aspen_cluster::disk::{FolderLock, FsDisk};
+use aspen_cluster::limits::AUDIT_LIFE;
 use aspen_cluster::{ClusterConfig, ClusterNode, recover};
 use aspen_part::Site;
 use clap::Args;
@@ -116,7 +117,10 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
         }
         let what = format!("recover the cluster and {} logs from this node alone", logs.len());
         let note = async {
-            while node.note_change(&Caller::process(), what.clone()).await.is_err() {
+            while Member::audit(node, vec![("(the cluster)".to_owned(), what.clone())], AUDIT_LIFE)
+                .await
+                .is_err()
+            {
                 tokio::time::sleep(PATIENCE / 20).await;
             }
         };

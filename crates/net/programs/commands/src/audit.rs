@@ -146,6 +146,8 @@ pub struct Deed {
     pub by: String,
     /// What.
     pub what: String,
+    /// Whether it has succeeded. If not, it still runs or was cut off.
+    pub is_done: bool,
 }
 
 impl Deed {
@@ -155,13 +157,14 @@ impl Deed {
     }
 
     fn line(&self) -> (String, Value) {
-        let Self { at_ms, by, what } = self;
+        let Self { at_ms, by, what, is_done } = self;
+        let effect = if *is_done { "done" } else { "begun" };
         let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
         let value = json!({
             "at_ms": at_ms, "operator": Some(by).filter(|by| !by.is_empty()), "node": null, "what": what,
-            "effect": "done", "reason": null, "id": null,
+            "effect": effect, "reason": null, "id": null,
         });
-        (one_line(&format!("{at}  {name}  {what}  [done]")), value)
+        (one_line(&format!("{at}  {name}  {what}  [{effect}]")), value)
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{BoxFuture, Caller, Confirmation, Guard, Origin, RequestTimes, Work};
+use super::{BoxFuture, Caller, Confirmation, Guard, OpenLine, Origin, RequestTimes, Work};
 use crate::codec::DecodeError;
 use crate::team::{self, TeamName};
 use crate::{ApiError, ErrorCode, Number, Request, RequestFrame, Response};
@@ -122,18 +122,14 @@ impl Routes {
     }
 }
 
-/// Does work after its line of the audit is written. The line stays unless the work has surely failed.
+/// Does work after its line of the audit is written.
 async fn audited<T>(
-    line: Option<BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>>>,
+    line: Option<BoxFuture<'static, Result<OpenLine, ApiError>>>,
     work: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
     let Some(line) = line else { return work.await };
-    let retraction = line.await?;
-    let result = work.await;
-    let may_be_done = [ErrorCode::Timeout, ErrorCode::SessionExpired, ErrorCode::InternalError];
-    if result.as_ref().is_err_and(|error| !may_be_done.contains(&error.code)) {
-        retraction.await;
-    }
+    let (line, result) = (line.await?, work.await);
+    line.close(result.as_ref().err().map(|error| error.code)).await;
     result
 }
 

@@ -209,7 +209,8 @@ fn a_node_without_a_quorum_is_not_healthy_for_clients_of_vault() {
 #[test]
 fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let folder = TempDir::new().unwrap();
-    let [[flag, path], [_, second_path]] = ["key-1", "key-2"].map(|name| key_file(&folder, name));
+    let [[flag, path], [_, second_path]] =
+        ["key-1", "locked/key"].map(|name| key_file(&folder, name));
     let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
     let (token, cli) = (root_token(&first), Cli::of(&first));
     let (second, _) = join_with(&folder, "2", &cli, &first, &[&flag, &second_path], &[]);
@@ -233,9 +234,27 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let new = fs::read_to_string(&path).unwrap();
     assert!(new.starts_with(&old) && new.lines().count() == 2);
     assert_eq!(fs::read_to_string(&second_path).unwrap(), new);
-    until("the audit", || cli.run(&["audit"]).text().contains("read secret/data/a").then_some(()));
+    until("the audit", || {
+        cli.run(&["audit"]).text().contains(r#"read "secret/data/a""#).then_some(())
+    });
 
-    drop((first, second, third));
+    // A member that cannot write its file is named, until it can.
+    let (away, newest) = (folder.path().join("away"), || fs::read_to_string(&path).unwrap());
+    fs::rename(folder.path().join("locked"), &away).unwrap();
+    fs::write(folder.path().join("locked"), "").unwrap();
+    let third_path = folder.path().join("key-4").display().to_string();
+    let (fourth, _) = join_with(&folder, "4", &cli, &first, &[&flag, &third_path], &[]);
+    until("the key", || is_unsealed(&fourth));
+    let rotated = cli.json(&["cluster", "rotate-keys"]).json();
+    assert_eq!(rotated["stored_by"].as_array().unwrap().len(), 2, "{rotated}");
+    let is_reported = || cli.run(&["cluster", "health"]).text().contains("seal");
+    until("the fault", || is_reported().then_some(()));
+    fs::remove_file(folder.path().join("locked")).unwrap();
+    fs::rename(&away, folder.path().join("locked")).unwrap();
+    until("the file", || (fs::read_to_string(&second_path).unwrap() == newest()).then_some(()));
+    let new = newest();
+
+    drop((first, second, third, fourth));
     fs::write(&path, &old).unwrap();
     let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
     assert!(call(&first, read, &token, "").contains("is sealed"));

@@ -106,7 +106,7 @@ fn no_table_shows_a_secret() {
         admin.run("hook add deploy --url https://example.com/hunter2 --header X-Key:hunter2");
     let (hook, key) = (hook.json(), admin.run("s3 key create --name backups").json());
     for line in [
-        "secret put hunter2 password=hunter2",
+        "secret put db password=hunter2",
         "kv set hunter2 hunter2",
         r#"job submit mail --data "hunter2""#,
         r#"job schedule daily --every 10h --type mail --data "hunter2""#,

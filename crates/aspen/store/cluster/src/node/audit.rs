@@ -1,24 +1,29 @@
 //! Writes the lines of the cluster's audit.
+//!
+//! Invariant: a change has a line before it begins, and the line says "done" only after its success.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_api::kv::{Lifetime, WriteOperation};
-use aspen_api::service::{BoxFuture, Caller, Origin};
+use aspen_api::service::{Caller, OpenLine, Origin};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
 use aspen_table::{AUDIT, AuditLine, Hex};
 
 use super::ClusterNode;
 use crate::limits::AUDIT_LIFE;
 
+/// Time for which an answer waits for the end of its line.
+const CLOSE_TIME: Duration = Duration::from_secs(2);
+
+fn set(key: &(Hex, Hex), line: &AuditLine, life: Duration) -> Result<WriteOperation, ApiError> {
+    let lifetime = Lifetime::Ttl { ttl_ms: life.as_millis() as u64 };
+    Ok(WriteOperation::Set { key: AUDIT.key(key)?, value: AUDIT.encode(line)?, lifetime })
+}
+
 impl ClusterNode {
-    /// Writes a line before a change that a caller has asked for. The future that it returns takes the line
-    /// back.
-    pub async fn note_change(
-        &self,
-        caller: &Caller,
-        what: String,
-    ) -> Result<BoxFuture<'static, ()>, ApiError> {
+    /// Writes a line before a change that a caller has asked for.
+    pub async fn note_change(&self, caller: &Caller, what: String) -> Result<OpenLine, ApiError> {
         let by = match (&caller.token, caller.origin) {
             // A node that needs no token does not fail for an invalid one.
             (Some(token), origin) => {
@@ -28,36 +33,41 @@ impl ClusterNode {
             (None, Origin::Process) => "(the cluster)".to_owned(),
             (None, Origin::Mesh(_) | Origin::Door(_)) => String::new(),
         };
-        let deletes = match self.write_audit(vec![(by.clone(), what.clone())], AUDIT_LIFE).await {
+        let (key, line, store) =
+            (self.audit_key(), AuditLine::new(self.wall().0, by, what), self.store());
+        match store.write(vec![set(&key, &line, AUDIT_LIFE)?]).await {
             // New members and deletions are the ways out of full disks and of a full share.
             Err(error) if error.code == ErrorCode::DiskFull => {
-                tracing::warn!(?by, ?what, "the store has no room for this line of the audit");
-                Vec::new()
+                tracing::warn!(?line, "the store has no room for this line of the audit");
             }
-            written => written?,
-        };
-        let store = self.store();
-        Ok(Box::pin(async move { drop(store.write(deletes).await) }))
+            written => drop(written?),
+        }
+        let (done, failed) =
+            (set(&key, &AuditLine { is_done: true, ..line }, AUDIT_LIFE)?, AUDIT.delete(&key)?);
+        Ok(OpenLine(Box::new(move |is_done| {
+            let end = if is_done { done } else { failed };
+            Box::pin(
+                async move { drop(tokio::time::timeout(CLOSE_TIME, store.write(vec![end])).await) },
+            )
+        })))
     }
 
-    /// Writes lines, each with who has done what. Returns the writes that take them back.
+    /// Writes lines about the past, each with who has done what.
     pub(super) async fn write_audit(
         &self,
         lines: Vec<(String, String)>,
         life: Duration,
-    ) -> Result<Vec<WriteOperation>, ApiError> {
-        let (revision, now_ms) = (self.applied().map_or(0, |entry| entry.index), self.wall().0);
-        let (mut sets, mut deletes) = (Vec::new(), Vec::new());
-        for (by, what) in lines {
-            // Lines of one revision differ by their node, their time and their count.
-            let count = self.0.audit_lines.fetch_add(1, Ordering::Relaxed);
-            let key =
-                (Hex(revision), Hex((count << 32) + (self.member_id().0 ^ now_ms) % (1 << 32)));
-            let value = AUDIT.encode(&AuditLine::new(now_ms, by, what))?;
-            let lifetime = Lifetime::Ttl { ttl_ms: life.as_millis() as u64 };
-            sets.push(WriteOperation::Set { key: AUDIT.key(&key)?, value, lifetime });
-            deletes.push(AUDIT.delete(&key)?);
-        }
-        self.store().write(sets).await.map(|_| deletes)
+    ) -> Result<(), ApiError> {
+        let done =
+            |(by, what)| AuditLine { is_done: true, ..AuditLine::new(self.wall().0, by, what) };
+        let sets = lines.into_iter().map(|line| set(&self.audit_key(), &done(line), life));
+        self.store().write(sets.collect::<Result<_, _>>()?).await.map(drop)
+    }
+
+    /// Lines of one revision differ by their node, their time and their count.
+    fn audit_key(&self) -> (Hex, Hex) {
+        let count = self.0.audit_lines.fetch_add(1, Ordering::Relaxed);
+        let number = (count << 32) + (self.member_id().0 ^ self.wall().0) % (1 << 32);
+        (Hex(self.applied().map_or(0, |entry| entry.index)), Hex(number))
     }
 }

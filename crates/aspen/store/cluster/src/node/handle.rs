@@ -381,7 +381,7 @@ impl Guard for ClusterNode {
         &self,
         caller: &Caller,
         what: String,
-    ) -> BoxFuture<'static, Result<BoxFuture<'static, ()>, ApiError>> {
+    ) -> BoxFuture<'static, Result<aspen_api::service::OpenLine, ApiError>> {
         let (node, caller) = (self.clone(), caller.clone());
         Box::pin(async move { node.note_change(&caller, what).await })
     }

@@ -39,7 +39,7 @@ impl Member for ClusterNode {
         Box::pin(async move {
             // Nothing waits for these lines, so they do not take the last room of the disks.
             Member::check_disk_space(&node)?;
-            node.write_audit(lines, life).await.map(drop)
+            node.write_audit(lines, life).await
         })
     }
 

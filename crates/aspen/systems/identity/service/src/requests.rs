@@ -61,9 +61,9 @@ record! {
         /// When it expires, in Unix milliseconds.
         pub expires_ms: u64,
         /// When it was issued, in Unix milliseconds.
-        pub issued_ms: u64 = 0,
+        pub issued_ms: u64,
         /// Who has asked for it, and so has seen it; empty for a caller without a token.
-        pub issued_by: String [MAX_HOLDER_BYTES] = String::new(),
+        pub issued_by: String [MAX_HOLDER_BYTES],
     }
 
     /// Some tokens.

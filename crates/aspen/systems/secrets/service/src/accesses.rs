@@ -3,7 +3,8 @@
 //! A row for each call would make each read a write of the cluster. So an access gets a line within a second,
 //! and its repetitions get one line an hour. The node's file has every call.
 //!
-//! Invariant: each call of a known caller is counted in exactly one line, unless the node stops first.
+//! Invariants: each call of a known caller is counted in exactly one line, unless the node stops first; no
+//! caller can use up the lines of another group; a group beyond its limit is named each minute.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -12,21 +13,31 @@ use std::time::Duration;
 use aspen_api::service::Member;
 use net_types::lock;
 
-use crate::limits::{MAX_REPORTED_ACCESSES, MAX_REPORTED_PER_CALLER};
+use crate::limits::{MAX_REPORTED_ACCESSES, MAX_REPORTED_SIDE_CALLS};
 
 /// Time between two reports.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two lines of one access, in milliseconds.
 const REPEAT_MS: u64 = 3_600_000;
+/// The same for the line that counts the accesses beyond a limit.
+const SURPLUS_MS: u64 = 60_000;
 /// Time for which the audit keeps these lines.
 const LIFE: Duration = Duration::from_secs(90 * 86_400);
-/// Lines of one report.
+/// Lines of one group in one report.
 const BATCH: usize = 500;
-/// Stands for the accesses beyond a limit.
-const OTHERS: &str = "use further secrets, which only the node's audit file lists";
 
-/// Who, and what.
-type Access = (String, String);
+/// Callers that share a limit. Only administrators create groups.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Group {
+    /// A name of the cluster. Tokens can create tokens, so the others have their policy or their role here.
+    pub(crate) name: String,
+    /// Whether the calls have reached secrets. Failures and calls about tokens cost a caller nothing, so they
+    /// have a limit of their own.
+    pub(crate) reaches_secrets: bool,
+}
+
+/// Who, and what; `None` for the accesses beyond the group's limit.
+type Access = Option<(String, String)>;
 
 #[derive(Default)]
 struct Tally {
@@ -35,40 +46,49 @@ struct Tally {
     reported_ms: Option<u64>,
 }
 
+impl Tally {
+    fn is_due(&self, access: &Access, now_ms: u64) -> bool {
+        let pause_ms = if access.is_some() { REPEAT_MS } else { SURPLUS_MS };
+        self.reported_ms.is_none_or(|at| at.abs_diff(now_ms) >= pause_ms)
+    }
+}
+
+/// The accesses of one group that need a line, with their calls.
+type Report = (Group, Vec<(Access, u64)>);
+
 /// The accesses of the last hour.
 #[derive(Default)]
-pub(crate) struct Accesses(Mutex<BTreeMap<Access, Tally>>);
+pub(crate) struct Accesses(Mutex<BTreeMap<Group, BTreeMap<Access, Tally>>>);
 
 impl Accesses {
-    pub(crate) fn count(&self, mut access: Access) {
+    pub(crate) fn count(&self, group: Group, by: String, what: String) {
+        let limit =
+            if group.reaches_secrets { MAX_REPORTED_ACCESSES } else { MAX_REPORTED_SIDE_CALLS };
         let mut all = lock(&self.0);
-        if !all.contains_key(&access) {
-            let own = all
-                .range((access.0.clone(), String::new())..)
-                .take_while(|(key, _)| key.0 == access.0);
-            if all.len() >= MAX_REPORTED_ACCESSES {
-                access = ("(several callers)".to_owned(), OTHERS.to_owned());
-            } else if own.count() >= MAX_REPORTED_PER_CALLER {
-                access.1 = OTHERS.to_owned();
-            }
-        }
-        all.entry(access).or_default().calls += 1;
+        let own = all.entry(group).or_default();
+        let access = Some((by, what));
+        let access = if own.len() < limit || own.contains_key(&access) { access } else { None };
+        own.entry(access).or_default().calls += 1;
     }
 
-    /// The accesses that need a line, with their calls. Forgets those that were not repeated.
-    fn due(&self, now_ms: u64) -> Vec<(Access, u64)> {
-        let is_due =
-            |tally: &Tally| tally.reported_ms.is_none_or(|at| at.abs_diff(now_ms) >= REPEAT_MS);
-        let mut all = lock(&self.0);
-        all.retain(|_, tally| tally.calls > 0 || !is_due(tally));
-        let due = all.iter().filter(|(_, tally)| is_due(tally)).take(BATCH);
-        due.map(|(access, tally)| (access.clone(), tally.calls)).collect()
+    /// Also forgets the accesses that were not repeated.
+    fn due(&self, now_ms: u64) -> Vec<Report> {
+        let mut reports = Vec::new();
+        lock(&self.0).retain(|group, own| {
+            own.retain(|access, tally| tally.calls > 0 || !tally.is_due(access, now_ms));
+            let due = own.iter().filter(|(access, tally)| tally.is_due(access, now_ms)).take(BATCH);
+            let due: Vec<_> = due.map(|(access, tally)| (access.clone(), tally.calls)).collect();
+            reports.extend((!due.is_empty()).then(|| (group.clone(), due)));
+            !own.is_empty()
+        });
+        reports
     }
 
-    fn settle(&self, reported: Vec<(Access, u64)>, now_ms: u64) {
+    fn settle(&self, (group, reported): Report, now_ms: u64) {
         let mut all = lock(&self.0);
+        let own = all.entry(group).or_default();
         for (access, calls) in reported {
-            let tally = all.entry(access).or_default();
+            let tally = own.entry(access).or_default();
             (tally.calls, tally.reported_ms) = (tally.calls.saturating_sub(calls), Some(now_ms));
         }
     }
@@ -78,13 +98,23 @@ impl Accesses {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let now_ms = member.wall().0;
-            let due = self.due(now_ms);
-            let line = |((by, what), calls): &(Access, u64)| match calls {
-                1 => (by.clone(), what.clone()),
-                _ => (by.clone(), format!("{what}, {calls} times")),
-            };
-            if !due.is_empty() && member.audit(due.iter().map(line).collect(), LIFE).await.is_ok() {
-                self.settle(due, now_ms);
+            for (group, due) in self.due(now_ms) {
+                let kind = if group.reaches_secrets {
+                    "use further secrets"
+                } else {
+                    "make further calls"
+                };
+                let surplus =
+                    format!("{kind}, which only the audit file of node {} lists", member.id());
+                let line = |(access, calls): &(Access, u64)| {
+                    let (by, what) =
+                        access.clone().unwrap_or_else(|| (group.name.clone(), surplus.clone()));
+                    (by, if *calls == 1 { what } else { format!("{what}, {calls} times") })
+                };
+                if member.audit(due.iter().map(line).collect(), LIFE).await.is_err() {
+                    break;
+                }
+                self.settle((group, due), now_ms);
             }
         }
     }
@@ -94,33 +124,51 @@ impl Accesses {
 mod tests {
     use super::*;
 
-    fn access(by: &str, what: impl ToString) -> Access {
-        (by.to_owned(), what.to_string())
+    impl Accesses {
+        fn note(&self, name: &str, reaches_secrets: bool, what: usize) {
+            self.count(
+                Group { name: name.to_owned(), reaches_secrets },
+                name.to_owned(),
+                what.to_string(),
+            );
+        }
+
+        /// The calls of each line that is due, and whether it names them.
+        fn lines(&self, now_ms: u64) -> Vec<(bool, u64)> {
+            let due = self.due(now_ms);
+            due.iter().for_each(|report| self.settle(report.clone(), now_ms));
+            due.into_iter()
+                .flat_map(|(_, due)| due)
+                .map(|(access, calls)| (access.is_some(), calls))
+                .collect()
+        }
     }
 
     #[test]
     fn an_access_is_reported_at_once_and_its_repetitions_after_an_hour() {
         let accesses = Accesses::default();
-        accesses.count(access("a", "read"));
-        assert_eq!(accesses.due(0), accesses.due(1), "a report that fails is repeated");
-        accesses.settle(accesses.due(1), 1);
-        (0..3).for_each(|_| accesses.count(access("a", "read")));
-        assert_eq!(accesses.due(REPEAT_MS), []);
-        assert_eq!(accesses.due(REPEAT_MS + 1), [(access("a", "read"), 3)]);
-        accesses.settle(accesses.due(REPEAT_MS + 1), REPEAT_MS + 1);
-        assert!(accesses.due(2 * REPEAT_MS + 1).is_empty() && lock(&accesses.0).is_empty());
+        accesses.note("a", true, 0);
+        assert_eq!(accesses.due(0).len(), 1, "a report that fails is repeated");
+        assert_eq!(accesses.lines(1), [(true, 1)]);
+        (0..3).for_each(|_| accesses.note("a", true, 0));
+        assert_eq!(
+            [accesses.lines(REPEAT_MS), accesses.lines(REPEAT_MS + 1)],
+            [vec![], vec![(true, 3)]]
+        );
+        assert!(accesses.lines(2 * REPEAT_MS + 1).is_empty() && lock(&accesses.0).is_empty());
     }
 
     #[test]
-    fn a_caller_with_many_paths_leaves_room_for_others() {
+    fn a_flood_hides_neither_others_nor_its_own_use_of_secrets() {
         let accesses = Accesses::default();
-        (0..MAX_REPORTED_ACCESSES).for_each(|path| accesses.count(access("flood", path)));
-        accesses.count(access("alice", "read"));
-        let all = lock(&accesses.0);
-        assert_eq!(all.len(), MAX_REPORTED_PER_CALLER + 2);
+        (0..10_000).for_each(|path| accesses.note("flood", false, path));
+        assert_eq!(accesses.lines(0).len(), MAX_REPORTED_SIDE_CALLS + 1);
+        accesses.note("flood", true, 0);
+        accesses.note("alice", false, 0);
+        accesses.note("flood", false, 10_000);
         assert_eq!(
-            all.values().map(|tally| tally.calls).sum::<u64>(),
-            MAX_REPORTED_ACCESSES as u64 + 1
+            [accesses.lines(1), accesses.lines(SURPLUS_MS)],
+            [vec![(true, 1); 2], vec![(false, 1)]]
         );
     }
 }

@@ -54,6 +54,8 @@ record! {
     pub struct RotatedKeys {
         /// The number of the new key of rows. The first key has the number 1.
         pub generation: u32,
+        /// The members whose files have the new seal key.
+        pub stored_by: Vec<net_types::NodeId> [aspen_api::limits::MAX_CLUSTER_PEERS],
     }
 
     /// The answer to [`ResealRows`].

@@ -79,8 +79,8 @@ pub const NODE_CERTIFICATE_LIFE: core::time::Duration =
 pub const MAX_NODE_NAMES: usize = 64;
 /// Keys of rows that a cluster can have, one after the other. Each row names its key in one byte.
 pub const MAX_KEY_GENERATIONS: usize = 255;
-/// Different accesses that a node reports to the cluster's audit in an hour, of about 200 bytes each. It counts
-/// the others.
-pub const MAX_REPORTED_ACCESSES: usize = 5_000;
-/// The same for one caller.
-pub const MAX_REPORTED_PER_CALLER: usize = 500;
+/// Different accesses to secrets that a node reports to the cluster's audit in an hour, for one name, policy or
+/// role. Each is a row of about 200 bytes for 90 days. The node counts the others.
+pub const MAX_REPORTED_ACCESSES: usize = 2_000;
+/// The same for calls that fail, or are about tokens and settings.
+pub const MAX_REPORTED_SIDE_CALLS: usize = 200;

@@ -41,12 +41,13 @@ impl MeshMembers {
     }
 
     /// Has the other members store a key. For each of them: whether it has a file, or `None` after a failure.
-    pub(crate) async fn spread(&self, key: &SecretKey) -> Vec<Option<bool>> {
+    pub(crate) async fn spread(&self, key: &SecretKey) -> Vec<(NodeId, Option<bool>)> {
         let request = &KeepSealKey { key: SecretText::new(key.to_text().to_string()) };
         let others =
             self.member.member_nodes().into_iter().filter(|member| *member != self.mesh.node_id());
-        let asked =
-            others.map(|member| async move { Some(self.send(member, request).await?.has_file) });
+        let asked = others.map(|member| async move {
+            (member, self.send(member, request).await.map(|kept| kept.has_file))
+        });
         join_all(asked).await
     }
 }

@@ -11,6 +11,7 @@ use aspen_api::{ApiError, ErrorCode, KeyValueStore, Lineage, LogTime, Prefix};
 use aspen_table::{AnyStore, Only, Transactor};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use net_types::NodeId;
 
 use crate::cipher::{Cipher, SecretKey};
 use crate::keyring::SEAL;
@@ -40,17 +41,20 @@ impl Unsealer {
         }
     }
 
+    /// A key that most files have, and the members with these files.
     async fn new_seal_key(
         &self,
         unsealed: &Unsealed,
         members: &MeshMembers,
-    ) -> Result<SecretKey, ApiError> {
+    ) -> Result<(SecretKey, Vec<NodeId>), ApiError> {
         let key = SecretKey::random();
-        let mut answers = vec![Some(self.keep_next(unsealed, key.clone())?)];
+        let mut answers =
+            vec![(members.mesh.node_id(), Some(self.keep_next(unsealed, key.clone())?))];
         answers.extend(members.spread(&key).await);
-        let count = |answer| answers.iter().filter(|it| **it == answer).count();
-        match (count(Some(true)), count(None)) {
-            (stored, failed) if stored > failed => Ok(key),
+        let who =
+            |answer| Vec::from_iter(answers.iter().filter(|it| it.1 == answer).map(|it| it.0));
+        match (who(Some(true)).len(), who(None).len()) {
+            (stored, failed) if stored > failed => Ok((key, who(Some(true)))),
             (stored, failed) => Err(refused(&format!(
                 "{stored} members have stored the new seal key, and {failed} have not. Start all members, and let \
                  them write their --seal-key-file"
@@ -71,8 +75,8 @@ impl Unsealer {
                 "the secrets have had {MAX_KEY_GENERATIONS} keys, and can have no more"
             )));
         }
-        let seal_key = match keeps_seal_key {
-            true => old.seal_key.clone(),
+        let (seal_key, stored_by) = match keeps_seal_key {
+            true => (old.seal_key.clone(), Vec::new()),
             false => self.new_seal_key(unsealed, members).await?,
         };
         let (new, txn) = (old.replaced(seal_key), Transactor::new(self.store.clone()).begin());
@@ -83,7 +87,7 @@ impl Unsealer {
         }
         // Members without a file ask for the key at once.
         unsealed.set_keyring(new.clone(), txn.revision().unwrap_or(revision));
-        Ok(RotatedKeys { generation: new.generation() as u32 })
+        Ok(RotatedKeys { generation: new.generation() as u32, stored_by })
     }
 
     /// Seals a page of rows with the newest key.

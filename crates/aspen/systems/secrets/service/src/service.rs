@@ -130,6 +130,7 @@ impl Service for SecretsService {
         let texts = sealed.into_iter().chain(has_failed.then(|| audit::failure().text));
         let faults = texts.map(|text| HealthReason { prevents: Some(HealthCheck::Readable), text });
         let warnings = net_types::lock(&self.0.warnings).clone().into_iter();
+        let warnings = warnings.chain(net_types::lock(&self.0.unsealer.file_fault).clone());
         faults.chain(warnings.map(|text| HealthReason { prevents: None, text })).collect()
     }
 }

@@ -234,6 +234,9 @@ impl System {
         self.sponsor(task, &who.lineage);
         task.trail().name_token(&who.name);
         who.holder.iter().for_each(|name| task.trail().name_holder(name));
+        task.trail().name_policy(
+            who.policies.iter().find(|name| *name != DEFAULT).map_or(DEFAULT, |name| name),
+        );
         task.trail().begin().await?;
         if let Some(known) = who.known.take() {
             who.known = Some(self.count_use(known, task.now_ms).await?);

@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
-use crate::accesses::Accesses;
+use crate::accesses::{Accesses, Group};
 use crate::arguments::moment;
 use crate::audit::{self, Audit};
 use crate::limits::MAX_RUNNING_CALLS;
@@ -67,6 +67,9 @@ struct AuditFields {
     /// The holder of a capability token.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    /// The first policy of another token.
+    #[serde(skip)]
+    policy: Option<String>,
     operation: &'static str,
     path: String,
     /// The role of a login.
@@ -78,15 +81,26 @@ struct AuditFields {
 }
 
 impl AuditFields {
-    /// Who has done what, for the cluster's audit.
-    fn access(&self, status: u32) -> (String, String) {
+    /// Notes who has done what for the cluster's audit.
+    fn count(&self, status: u32, accesses: &Accesses) {
         let token = self.token.as_ref().or(self.new_token.as_ref());
         let by =
             self.name.clone().or_else(|| Some(format!("token:{}", token?))).unwrap_or_default();
+        let name = match (&self.name, &self.policy, &self.role) {
+            // The holder of a token chooses the names of its delegates.
+            (Some(name), ..) => name.split('/').next().unwrap_or_default().to_owned(),
+            (None, Some(policy), _) => format!("policy:{policy}"),
+            (None, None, Some(role)) if status < 400 => format!("role:{role}"),
+            (None, None, _) => "(other tokens)".to_owned(),
+        };
         let path = &self.path[..self.path.floor_char_boundary(256)];
+        let is_aside = ["auth/", "sys/"]
+            .iter()
+            .any(|start| path.trim_start_matches('/').to_lowercase().starts_with(start));
         let failure =
             if status < 400 { String::new() } else { format!(", which fails with {status}") };
-        (by, format!("{} {path}{failure}", self.operation))
+        let group = Group { name, reaches_secrets: status < 400 && !is_aside };
+        accesses.count(group, by, format!("{} {path:?}{failure}", self.operation));
     }
 }
 
@@ -132,6 +146,7 @@ impl AuditTrail {
             client,
             token: None,
             name: None,
+            policy: None,
             operation: name(call.operation),
             path: shown(&call.path),
             role: None,
@@ -147,6 +162,10 @@ impl AuditTrail {
 
     pub(crate) fn name_holder(&self, name: &str) {
         lock(&self.facts).name = Some(name.to_owned());
+    }
+
+    pub(crate) fn name_policy(&self, policy: &str) {
+        lock(&self.facts).policy = Some(policy.to_owned());
     }
 
     pub(crate) fn name_role(&self, role: &str) {
@@ -195,7 +214,7 @@ impl AuditTrail {
     async fn end(&self, reply: SecretsReply, now_ms: u64) -> SecretsReply {
         let line = self.line("response", now_ms, Some(reply.status));
         if self.has_begun.load(Ordering::Relaxed) {
-            self.logs.accesses.count(line.facts.access(reply.status));
+            line.facts.count(reply.status, &self.logs.accesses);
             // Work that was done has its first line. An error now would tell the caller that nothing happened.
             let _ = self.logs.audit.note(&line).await;
             return reply;

@@ -32,6 +32,8 @@ use crate::{Failure, Rows};
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause between attempts in the background.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Time between two attempts to write the key file.
+const FILE_RETRY: Duration = Duration::from_secs(5);
 /// Attempts in a row while other nodes create the secrets.
 const ATTEMPTS: usize = 3;
 
@@ -108,6 +110,8 @@ pub(crate) struct Unsealer {
     /// The last failure. Who holds the lock tries.
     pub(crate) failed: tokio::sync::Mutex<Option<(Instant, Sealed)>>,
     pub(crate) complaint: Mutex<Option<String>>,
+    /// Why the file lacks a seal key that has replaced an older one.
+    pub(crate) file_fault: Mutex<Option<String>>,
 }
 
 impl Unsealer {
@@ -128,6 +132,7 @@ impl Unsealer {
             unsealed: OnceLock::new(),
             failed: tokio::sync::Mutex::default(),
             complaint: Mutex::default(),
+            file_fault: Mutex::default(),
         }
     }
 
@@ -235,7 +240,12 @@ impl Unsealer {
     pub(crate) async fn follow(&self, unsealed: &Unsealed) {
         let mut changes = SEAL.watch(&self.store).consistency(Consistency::Stale);
         loop {
-            changes.changed().await;
+            if tokio::time::timeout(FILE_RETRY, changes.changed()).await.is_err() {
+                if net_types::lock(&self.file_fault).is_some() {
+                    self.store_keys(&unsealed.keyring().0);
+                }
+                continue;
+            }
             let mut backoff = Backoff::new((PAUSE / 20, LONGEST_PAUSE));
             while let Err(why) = self.refresh(unsealed).await {
                 self.complain(&why);
@@ -251,6 +261,7 @@ impl Unsealer {
         let opens = |key: &SecretKey| Keyring::open(key, row);
         let own = self.file.as_ref().map(KeyFile::keys).transpose();
         let own = own.map_err(|error: KeyFileError| sealed(error.to_string()))?.unwrap_or_default();
+        let has_others = !own.is_empty();
         let key = match own.into_iter().chain(known).find(|key| opens(key).is_some()) {
             Some(key) => Some(key),
             None => self.members.ask(&|key| opens(key).is_some()).await,
@@ -258,18 +269,28 @@ impl Unsealer {
         let Some(keyring) = key.as_ref().and_then(opens) else {
             let text = "this node has no seal key, and no member that it can reach has one. Start a node \
                         with --seal-key-file FILE, where FILE is a copy of the cluster's seal key";
-            return Err(sealed(text.to_owned()));
+            let others = ". The keys in its file are older than the secrets, or of another cluster";
+            return Err(sealed([text, if has_others { others } else { "" }].concat()));
         };
-        match self.file.as_ref().map(|file| (file, file.keep(&keyring.seal_keys()))) {
-            Some((file, Ok(false))) => tracing::warn!(
+        self.store_keys(&keyring).iter().for_each(|why| tracing::warn!("{why}"));
+        Ok(keyring)
+    }
+
+    /// Adds the seal keys to the file, if the node has one. Returns why it cannot.
+    fn store_keys(&self, keyring: &Keyring) -> Option<String> {
+        let file = self.file.as_ref()?;
+        let fault = match file.keep(&keyring.seal_keys()) {
+            Ok(true) => None,
+            Ok(false) => Some(format!(
                 "{} has the seal key of another cluster and stays unchanged: name another file with \
                  --seal-key-file",
                 file.path().display()
-            ),
-            Some((_, Err(error))) => tracing::warn!("the seal key is in memory only: {error}"),
-            Some((_, Ok(true))) | None => {}
-        }
-        Ok(keyring)
+            )),
+            Err(error) => Some(format!("the seal key is in memory only: {error}")),
+        };
+        // An operator may take a file with an older key for a good copy.
+        *net_types::lock(&self.file_fault) = fault.clone().filter(|_| keyring.generation() > 1);
+        fault
     }
 
     /// Creates the secrets of a new cluster, unless another node has just done so.

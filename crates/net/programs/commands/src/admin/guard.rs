@@ -77,9 +77,15 @@ pub(super) async fn enter(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let (node, for_ms, drain_ms) = (id.0, millis(options.lasts), millis(options.drain_for));
-    if options.force && is_there {
+    if options.force {
         warn(mesh, id, printer).await?;
-    } else if !options.force && !is_there {
+    } else if !is_there {
+        if let Some(freeze) = session.admin().conditions(net_clock::now()).0.freeze {
+            return Err(Failure::other(format!(
+                "nothing was changed: {}",
+                printer.renamed(&freeze.to_string())
+            )));
+        }
         check_absent(mesh, id, printer).await?;
     }
     if options.force || !is_there {

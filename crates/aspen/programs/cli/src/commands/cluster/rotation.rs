@@ -7,7 +7,7 @@ use aspen_api::MemberId;
 use aspen_api::cluster::GetClusterTicket;
 use aspen_client::Client;
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState};
-use aspen_secrets::{ResealRows, RotateKeys};
+use aspen_secrets::{ResealRows, RotateKeys, RotatedKeys};
 use net_commands::Printer;
 use serde_json::json;
 
@@ -99,9 +99,27 @@ pub(super) async fn keys(
     keeps_seal_key: bool,
     printer: &Printer,
 ) -> Result<Outcome, Failure> {
-    let generation = client.send(RotateKeys { keeps_seal_key }).await?.generation;
+    let told = known_members(client).await?;
+    let RotatedKeys { generation, stored_by } = client.send(RotateKeys { keeps_seal_key }).await?;
+    let names = |has_key: bool| {
+        let members = told.state.nodes.iter();
+        let members = members.filter(|it| {
+            !keeps_seal_key && stored_by.contains(&it.addr.entity_id.node_id()) == has_key
+        });
+        members.map(|it| told.name(it.node_id)).collect::<Vec<_>>()
+    };
+    let (stored, missing) = (names(true), names(false));
     if !keeps_seal_key {
-        printer.note("the seal key is new. Copy the key file of a member to your safe place: new backups need it");
+        printer.note(&format!(
+            "the seal key is new, and later backups need it. Copy the key file of one of these to your safe place: {}",
+            stored.join(", ")
+        ));
+    }
+    if !missing.is_empty() {
+        printer.warn(&format!(
+            "no file on {} has the new key. See: aspen-cli cluster health",
+            missing.join(", ")
+        ));
     }
     let (mut pages, mut count, mut damaged) = (client.pages(ResealRows { after: None }), 0, 0);
     while let Some(page) = pages.next().await {
@@ -118,7 +136,7 @@ pub(super) async fn keys(
         }
         (count, damaged) = (count + page.count, damaged + page.damaged_count);
     }
-    let json = json!({ "generation": generation, "count": count, "damaged_count": damaged });
+    let json = json!({ "generation": generation, "count": count, "damaged_count": damaged, "stored_by": stored, "not_stored_by": missing });
     let outcome =
         Outcome::new(json, format!("encrypted {count} rows with key number {generation}"));
     Ok(if damaged == 0 {

@@ -14,7 +14,7 @@ prepare() {
 
 # A ticket works only while one of its members is left.
 with() {
-    ticket=$1 status=$(aspen-cli --json cluster status) || return 6
+    ticket=$1 status=$(aspen-cli --json cluster status) || return $(($? == 5 ? 5 : 6))
     shift
     echo "$status" | grep -qFf members || ticket=$ASPEN_TICKET
     aspen-cli --ticket "$ticket" "$@"

@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use aspen_api::service::CLIENT;
@@ -209,8 +210,7 @@ fn a_node_without_a_quorum_is_not_healthy_for_clients_of_vault() {
 #[test]
 fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let folder = TempDir::new().unwrap();
-    let [[flag, path], [_, second_path]] =
-        ["key-1", "locked/key"].map(|name| key_file(&folder, name));
+    let [[flag, path], [_, second_path]] = ["key-1", "key-2"].map(|name| key_file(&folder, name));
     let first = start(&folder, "1", &[&flag, &path, "--encrypt-blobs"]);
     let (token, cli) = (root_token(&first), Cli::of(&first));
     let (second, _) = join_with(&folder, "2", &cli, &first, &[&flag, &second_path], &[]);
@@ -238,21 +238,26 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
         cli.run(&["audit"]).text().contains(r#"read "secret/data/a""#).then_some(())
     });
 
-    // A member that cannot write its file is named, until it can.
-    let (away, newest) = (folder.path().join("away"), || fs::read_to_string(&path).unwrap());
-    fs::rename(folder.path().join("locked"), &away).unwrap();
-    fs::write(folder.path().join("locked"), "").unwrap();
+    // A member that cannot use its file is named, until it can.
+    let newest = || fs::read_to_string(&path).unwrap();
+    let set_mode =
+        |mode| fs::set_permissions(&second_path, PermissionsExt::from_mode(mode)).unwrap();
+    set_mode(0o644);
     let third_path = folder.path().join("key-4").display().to_string();
     let (fourth, _) = join_with(&folder, "4", &cli, &first, &[&flag, &third_path], &[]);
     until("the key", || is_unsealed(&fourth));
     let rotated = cli.json(&["cluster", "rotate-keys"]).json();
     assert_eq!(rotated["stored_by"].as_array().unwrap().len(), 2, "{rotated}");
-    let is_reported = || cli.run(&["cluster", "health"]).text().contains("seal");
+    let is_reported = || cli.run(&["cluster", "health"]).text().contains("in memory only");
     until("the fault", || is_reported().then_some(()));
-    fs::remove_file(folder.path().join("locked")).unwrap();
-    fs::rename(&away, folder.path().join("locked")).unwrap();
+    set_mode(0o600);
     until("the file", || (fs::read_to_string(&second_path).unwrap() == newest()).then_some(()));
     let new = newest();
+    // A running member repairs a file that is out of date or gone.
+    fs::write(&path, &old).unwrap();
+    fs::remove_file(&second_path).unwrap();
+    let is_whole = |path| fs::read_to_string(path).is_ok_and(|text| text == new);
+    until("the repairs", || (is_whole(&path) && is_whole(&second_path)).then_some(()));
 
     drop((first, second, third, fourth));
     fs::write(&path, &old).unwrap();

@@ -85,12 +85,12 @@ impl KeyFile {
         if all.len() > before {
             write(&self.0, &all)?;
         }
-        match std::fs::remove_file(self.unfinished()) {
-            Err(source) if source.kind() != ErrorKind::NotFound => {
-                Err(KeyFileError::Io { path: self.unfinished(), source })
-            }
-            _ => Ok(is_kept),
+        // A read-only disk refuses also the removal of a file that it does not have.
+        let path = self.unfinished();
+        if path.exists() {
+            std::fs::remove_file(&path).map_err(|source| KeyFileError::Io { path, source })?;
         }
+        Ok(is_kept)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -104,7 +104,7 @@ fn read(path: &Path) -> Result<Vec<SecretKey>, KeyFileError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         found => found.map_err(io)?,
     };
-    if found.permissions().mode() & 0o077 != 0 {
+    if found.is_file() && found.permissions().mode() & 0o077 != 0 {
         return Err(KeyFileError::Exposed(path.to_owned()));
     }
     let text = Zeroizing::new(std::fs::read_to_string(path).map_err(io)?);

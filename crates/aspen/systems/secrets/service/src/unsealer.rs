@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::cipher::SecretKey;
 use crate::failure::internal;
-use crate::key_file::{KeyFile, KeyFileError};
+use crate::key_file::KeyFile;
 use crate::keyring::{Keyring, SEAL};
 use crate::mounts::Mounts;
 use crate::random::{Ticket, hash};
@@ -32,8 +32,8 @@ use crate::{Failure, Rows};
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause between attempts in the background.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// Time between two attempts to write the key file.
-const FILE_RETRY: Duration = Duration::from_secs(5);
+/// Time between two checks of the key file.
+const FILE_CHECK: Duration = Duration::from_secs(5);
 /// Attempts in a row while other nodes create the secrets.
 const ATTEMPTS: usize = 3;
 
@@ -110,7 +110,7 @@ pub(crate) struct Unsealer {
     /// The last failure. Who holds the lock tries.
     pub(crate) failed: tokio::sync::Mutex<Option<(Instant, Sealed)>>,
     pub(crate) complaint: Mutex<Option<String>>,
-    /// Why the file lacks a seal key that has replaced an older one.
+    /// Why the file would not unseal the node after a restart.
     pub(crate) file_fault: Mutex<Option<String>>,
 }
 
@@ -236,14 +236,12 @@ impl Unsealer {
         Ok(())
     }
 
-    /// Follows the replacements of the keys, once the node is unsealed. Never returns.
+    /// Follows the replacements of the keys, and repairs a file that has lost them. Never returns.
     pub(crate) async fn follow(&self, unsealed: &Unsealed) {
         let mut changes = SEAL.watch(&self.store).consistency(Consistency::Stale);
         loop {
-            if tokio::time::timeout(FILE_RETRY, changes.changed()).await.is_err() {
-                if net_types::lock(&self.file_fault).is_some() {
-                    self.store_keys(&unsealed.keyring().0);
-                }
+            self.store_keys(&unsealed.keyring().0).await;
+            if tokio::time::timeout(FILE_CHECK, changes.changed()).await.is_err() {
                 continue;
             }
             let mut backoff = Backoff::new((PAUSE / 20, LONGEST_PAUSE));
@@ -259,8 +257,12 @@ impl Unsealer {
     async fn open(&self, row: &[u8], known: Option<SecretKey>) -> Result<Keyring, Sealed> {
         let sealed = |text: String| Sealed { known: Known::Present, text };
         let opens = |key: &SecretKey| Keyring::open(key, row);
-        let own = self.file.as_ref().map(KeyFile::keys).transpose();
-        let own = own.map_err(|error: KeyFileError| sealed(error.to_string()))?.unwrap_or_default();
+        let own = match self.file.as_ref().map(KeyFile::keys) {
+            Some(Ok(keys)) => keys,
+            // A node that serves secrets continues, and reports its file.
+            Some(Err(error)) if known.is_none() => return Err(sealed(error.to_string())),
+            _ => Vec::new(),
+        };
         let has_others = !own.is_empty();
         let key = match own.into_iter().chain(known).find(|key| opens(key).is_some()) {
             Some(key) => Some(key),
@@ -272,14 +274,15 @@ impl Unsealer {
             let others = ". The keys in its file are older than the secrets, or of another cluster";
             return Err(sealed([text, if has_others { others } else { "" }].concat()));
         };
-        self.store_keys(&keyring).iter().for_each(|why| tracing::warn!("{why}"));
+        self.store_keys(&keyring).await;
         Ok(keyring)
     }
 
-    /// Adds the seal keys to the file, if the node has one. Returns why it cannot.
-    fn store_keys(&self, keyring: &Keyring) -> Option<String> {
-        let file = self.file.as_ref()?;
-        let fault = match file.keep(&keyring.seal_keys()) {
+    /// Adds the seal keys to the file, if the node has one, or notes why it cannot.
+    async fn store_keys(&self, keyring: &Keyring) {
+        let (Some(file), keys) = (self.file.clone(), keyring.seal_keys()) else { return };
+        // The file is often on a network disk, which may hang.
+        let stored = tokio::task::spawn_blocking(move || match file.keep(&keys) {
             Ok(true) => None,
             Ok(false) => Some(format!(
                 "{} has the seal key of another cluster and stays unchanged: name another file with \
@@ -287,10 +290,12 @@ impl Unsealer {
                 file.path().display()
             )),
             Err(error) => Some(format!("the seal key is in memory only: {error}")),
-        };
-        // An operator may take a file with an older key for a good copy.
-        *net_types::lock(&self.file_fault) = fault.clone().filter(|_| keyring.generation() > 1);
-        fault
+        });
+        let Ok(fault) = stored.await else { return };
+        let before = std::mem::replace(&mut *net_types::lock(&self.file_fault), fault.clone());
+        if let Some(why) = fault.filter(|why| before.as_ref() != Some(why)) {
+            tracing::warn!("{why}");
+        }
     }
 
     /// Creates the secrets of a new cluster, unless another node has just done so.

@@ -380,3 +380,13 @@ func (l *Lease) Revoke(ctx context.Context) error {
 	_, err := l.native.do(ctx, "revoke")
 	return err
 }
+
+// Node starts a node that publishes, subscribes, serves and calls as far as the token allows. It ends with this
+// connection.
+func (c *Cluster) Node(ctx context.Context) (*Node, error) {
+	native, err := c.native.do(ctx, "node")
+	if err != nil {
+		return nil, err
+	}
+	return &Node{native.(*object)}, nil
+}

@@ -3,6 +3,7 @@
 import { engine, type NativeObject, now, run } from "./engine.js";
 import { Jobs } from "./jobs.js";
 import { Lease, Lock } from "./lock.js";
+import { type Node, opened } from "./node.js";
 import { Queue } from "./queue.js";
 import type { Change, Entry } from "./records.js";
 import { type Stream, stream } from "./stream.js";
@@ -143,6 +144,11 @@ export class Cluster implements AsyncDisposable {
   /** A lease, for keys that end with this program: `ttlMs` after it, if it dies. */
   async lease(ttlMs: number, options?: WaitOptions): Promise<Lease> {
     return new Lease(await run(this.#native, "lease", [seconds(ttlMs)], options));
+  }
+
+  /** A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection. */
+  async node(options?: WaitOptions): Promise<Node> {
+    return opened(await run(this.#native, "node", [], options));
   }
 
   /** A queue of work, which exists as soon as it has a message. */

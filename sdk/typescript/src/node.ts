@@ -36,7 +36,12 @@ function closeAll(): void {
 /** Joins the mesh of this machine, or starts one. */
 export async function start(options: StartOptions = {}): Promise<Node> {
   const values = [options.identity, pathOf(options.configDir), pathOf(options.storage)];
-  const node = new Node(await run(engine, "start", values, options));
+  return opened(await run(engine, "start", values, options));
+}
+
+/** @internal A node that delivers its events before the program ends. */
+export function opened(native: NativeObject): Node {
+  const node = new Node(native);
   if (open.size === 0 && !process.listeners("beforeExit").includes(closeAll)) {
     process.on("beforeExit", closeAll);
   }

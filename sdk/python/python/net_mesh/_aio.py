@@ -699,6 +699,10 @@ class Cluster:
         native = await self._native.call("lease", float(ttl))
         return Lease(native, await native.call("id"))
 
+    async def node(self) -> Node:
+        """A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection."""
+        return Node(await self._native.call("node"))
+
     def queue(self, name: str) -> Queue:
         """A queue of work, which exists as soon as it has a message."""
         return Queue(now(self._native.call("queue", name)))

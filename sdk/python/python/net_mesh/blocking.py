@@ -698,6 +698,10 @@ class Cluster:
         native = self._native.call_blocking("lease", float(ttl))
         return Lease(native, native.call_blocking("id"))
 
+    def node(self) -> Node:
+        """A node that publishes, subscribes, serves and calls as far as the token allows. It ends with this connection."""
+        return Node(self._native.call_blocking("node"))
+
     def queue(self, name: str) -> Queue:
         """A queue of work, which exists as soon as it has a message."""
         return Queue(now(self._native.call_blocking("queue", name)))

@@ -36,6 +36,8 @@ pub mod family {
     pub const SERVICE: u16 = 300;
     /// TCP connections through nodes.
     pub const PROXY: u16 = 310;
+    /// Programs that publish, subscribe, serve and call.
+    pub const PROGRAM: u16 = 320;
     /// Access to blobs.
     pub const BLOB: u16 = 520;
     /// Access to logs and daemons.
@@ -80,6 +82,7 @@ pub mod family {
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",
             PROXY => "the proxy service",
+            PROGRAM => "the roster of programs",
             BLOB => "the blob service",
             LOG => "the log service",
             S3 => "the S3 service",

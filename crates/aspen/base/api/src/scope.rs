@@ -42,6 +42,14 @@ numbers! {
         Pipelines = 6 as "pipelines",
         /// Repositories. A prefix is a whole name, or ends with `/`: `team/app` does not cover `team/app2`.
         Repos = 7 as "repo",
+        /// Channels, to publish on them.
+        Publish = 8 as "publish",
+        /// Channels, to subscribe to them.
+        Subscribe = 9 as "subscribe",
+        /// Methods of programs, such as `greeter.hello`, to answer their calls. Also resources, to reserve them.
+        Serve = 10 as "serve",
+        /// Methods of programs, to call them.
+        Call = 11 as "call",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -119,7 +127,9 @@ impl Scope {
     fn rules(self) -> Rules {
         match self {
             Self::Logs => Rules { roles: Roles::Separate, is_lower_case: true, ..Rules::USUAL },
-            Self::Daemons => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
+            Self::Daemons | Self::Publish | Self::Subscribe | Self::Serve | Self::Call => {
+                Rules { is_lower_case: true, ..Rules::ONE_ROLE }
+            }
             Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
             Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
             Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },

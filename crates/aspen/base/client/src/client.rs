@@ -101,10 +101,20 @@ impl Client {
             return Err(ConnectError::NoPeers);
         }
         let routing = Routing::new(node, peers, options.token, options.should_follow_leader);
-        let requests = Arc::new(Requests::new(routing, options.deadline));
+        Ok(Self::start(routing, options.deadline))
+    }
+
+    /// A client of the same cluster with the same token, over another node.
+    #[must_use]
+    pub fn on(&self, node: MeshNode) -> Self {
+        Self::start(self.requests.routing.on(node), self.requests.deadline)
+    }
+
+    fn start(routing: Routing, deadline: Duration) -> Self {
+        let requests = Arc::new(Requests::new(routing, deadline));
         let doubt = requests.routing.doubt.clone();
         tokio::spawn(follow_members(Arc::downgrade(&requests), doubt));
-        Ok(Self { requests })
+        Self { requests }
     }
 
     /// Carries out one request within the client's deadline.

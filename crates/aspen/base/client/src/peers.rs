@@ -38,6 +38,10 @@ impl Peers {
         self.peers.len()
     }
 
+    pub(crate) fn addrs(&self) -> Vec<PeerAddr> {
+        self.peers.clone()
+    }
+
     pub(crate) fn entities(&self) -> impl Iterator<Item = EntityId> {
         self.peers.iter().map(|peer| peer.entity_id)
     }

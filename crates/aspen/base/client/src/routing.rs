@@ -56,6 +56,12 @@ impl From<Bytes> for Outgoing {
 }
 
 impl Routing {
+    /// The same members and token over another node.
+    pub(crate) fn on(&self, node: MeshNode) -> Self {
+        let peers = lock(&self.peers).addrs();
+        Self::new(node, peers, self.token.clone(), self.should_follow_leader)
+    }
+
     /// The members `peers`, at least one, over a node.
     pub(crate) fn new(
         node: MeshNode,

@@ -22,6 +22,13 @@ use crate::Site;
 /// A team alone gets four fifths of the places.
 const SHARE_FACTOR: usize = 4;
 
+/// Whether a table with `used` of `capacity` places takes another client. `own` counts the places of its team;
+/// `None` for an administrator.
+pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
+    let free = capacity.checked_sub(used + 1);
+    free.is_some_and(|free| own.is_none_or(|own| own < free * SHARE_FACTOR))
+}
+
 /// Who gets a pass.
 #[derive(Clone, Debug, Default)]
 pub struct PassHolder<'c> {
@@ -60,8 +67,8 @@ struct State<K, V> {
 
 impl<K: Ord, V> State<K, V> {
     fn has_room(&self, team: Option<&str>, capacity: usize) -> bool {
-        let Some(free) = capacity.checked_sub(self.passes.len() + 1) else { return false };
-        team.is_none_or(|team| self.counts.get(team).copied().unwrap_or(0) < free * SHARE_FACTOR)
+        let own = team.map(|team| self.counts.get(team).copied().unwrap_or(0));
+        has_room(own, self.passes.len(), capacity)
     }
 
     fn drop_ended(&mut self) {

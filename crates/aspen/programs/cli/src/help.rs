@@ -12,10 +12,10 @@ const GROUPS: [(&str, &str); 8] = [
     ("Access", "login context whoami user token audit"),
     ("Data", "kv lease log blob transfer s3 table"),
     ("Coordination", "lock rwlock semaphore election barrier counter sequence ratelimit queue"),
-    ("Work", "job worker hook daemon rpc plugin plugin-keys"),
+    ("Work", "job worker hook daemon plugin plugin-keys"),
     ("Code", "repo patch issue ci"),
     ("Secrets", "secret transit pki run"),
-    ("Network", "service dns proxy"),
+    ("Network", "pub sub rpc programs service dns proxy"),
     ("Operation", "cluster top deck backup admin ice operator completions"),
 ];
 

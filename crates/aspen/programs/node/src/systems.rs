@@ -34,6 +34,7 @@ systems! {
     aspen_identity::part,
     aspen_mesh_secret::part,
     aspen_proxy::part,
+    aspen_roster::part,
     aspen_plugins::part,
     aspen_jobs::part,
     aspen_schedules::part,

@@ -9,10 +9,11 @@ use aspen_api::kv::{Item, KeyValue, Lifetime, ReadKey, ScanKeys};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision};
 use aspen_blobs::{Hold, large};
 use aspen_client::{Client, ClientOptions, Pages, Target, token_from};
+use aspen_roster::Program;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
-use net_sdk::{Error, ErrorKind};
+use net_sdk::{Error, ErrorKind, Node, WeakNode};
 use net_types::{Guard, lock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -41,6 +42,7 @@ struct Inner {
     closing: Mutex<Option<Shared<BoxFuture<'static, ()>>>>,
     /// Leases that languages hold: they end when they are revoked or the connection is closed.
     leases: Mutex<BTreeMap<u64, Arc<Lease>>>,
+    nodes: Mutex<Vec<WeakNode>>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -127,6 +129,7 @@ impl Cluster {
                 is_closed,
                 closing: Mutex::default(),
                 leases: Mutex::default(),
+                nodes: Mutex::default(),
             }),
         };
         let asked = cluster.client().send_within(GetMembers { asker: None }, CONNECT_TIME).await;
@@ -140,6 +143,25 @@ impl Cluster {
                 .with_hint("Check that its nodes run, and that the ticket is theirs")
         })?;
         Ok(cluster)
+    }
+
+    /// Starts a node that publishes, subscribes, serves and calls, as far as the token allows. It ends with this
+    /// connection.
+    pub async fn node(&self) -> Result<Node, Error> {
+        let program = Program::join(self.client()).await.map_err(of_cluster)?;
+        // The node keeps the connection, which follows changes of the mesh secret.
+        let (mesh, kept) = (program.node().clone(), self.clone());
+        let node = Node::restricted(
+            &mesh,
+            Box::new(move || {
+                let _kept = &kept;
+                program.refusal().map(of_cluster)
+            }),
+        );
+        let mut nodes = lock(&self.inner.nodes);
+        nodes.retain(|node| node.upgrade().is_some());
+        nodes.push(node.downgrade());
+        Ok(node)
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -269,6 +291,8 @@ impl Cluster {
     }
 
     async fn end(&self) {
+        let nodes: Vec<_> = lock(&self.inner.nodes).iter().filter_map(WeakNode::upgrade).collect();
+        join_all(nodes.iter().map(Node::close)).await;
         let leases = std::mem::take(&mut *self.leases());
         let revoked = join_all(leases.values().map(|lease| lease.revoke()));
         // Without an answer, the leases end by themselves.

@@ -127,6 +127,7 @@ operations! {
             Ok(lease)
         };
         queue(name: String) => kv.queue(&name).map(Arc::new);
+        node() => kv.node().await.map(Arc::new);
         jobs() => Ok(Arc::new(Jobs(Cluster::clone(&kv))));
         close() => {
             kv.close().await;

@@ -91,7 +91,7 @@ fn bad(text: &str) -> RpcFailure {
 }
 
 /// What every node can answer.
-fn answer(node: &MeshNode, question: &Query) -> Option<Value> {
+pub fn answer(node: &MeshNode, question: &Query) -> Option<Value> {
     match question {
         Query::Routes => {
             let members = node.members().into_iter().filter(|(_, member)| member.hops > 0);

@@ -6,7 +6,6 @@ mod logs;
 mod offers;
 mod tools;
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use net_commands::daemons::DaemonCommand;
 use net_commands::ice::IceCommand;
 use net_commands::input::{parse_bytes, parse_time};
 use net_commands::operators::OperatorCommand;
+use net_commands::publish::{Publish, Subscribe};
 use net_commands::rpc::RpcCommand;
 use net_console::Shell;
 use net_node::SubnetPath;
@@ -132,21 +132,8 @@ pub(crate) enum Command {
         command: RouteCommand,
     },
     /// Publish events on a channel, from arguments or from each line of stdin
-    #[command(after_help = "\
-Examples:
-  net-mesh pub sensors/temperature 21.5 21.6
-  net-mesh pub notes -- --help              events that begin with a hyphen go after --
-  tail -f app.log | net-mesh pub logs/app   one event per line
-  net-mesh pub pictures --file door.jpg")]
     Pub(Publish),
     /// Print the events of a channel until Ctrl-C
-    #[command(after_help = "\
-Examples:
-  net-mesh sub sensors/temperature
-  net-mesh --json sub sensors/                  all channels below it, with channel and publisher
-  net-mesh --json sub /                         all channels of the mesh
-  net-mesh sub jobs --group workers             each event goes to one member of the group
-  net-mesh sub sensors/temperature -c 1         one event")]
     Sub(Subscribe),
     /// Channels that nodes publish
     Channel {
@@ -491,33 +478,6 @@ Examples:
   net-mesh channel ls
   net-mesh --json channel ls | jq -r '.[].channel'")]
     Ls,
-}
-
-#[derive(Args)]
-pub(crate) struct Publish {
-    /// Name of the channel, such as sensors/temperature
-    pub(crate) channel: String,
-    /// Events to publish [default: each line of stdin]
-    #[arg(allow_negative_numbers = true)]
-    pub(crate) events: Vec<OsString>,
-    /// Publish a file as one event, up to 1 MiB; "-" reads stdin
-    #[arg(long, conflicts_with = "events")]
-    pub(crate) file: Option<PathBuf>,
-    /// Time to wait for the first subscriber
-    #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
-    pub(crate) wait: Duration,
-}
-
-#[derive(Args)]
-pub(crate) struct Subscribe {
-    /// Channel name, such as sensors/temperature; sensors/ for all channels below it, / for all channels
-    pub(crate) channel: String,
-    /// Join this queue group: each event goes to one member
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) group: String,
-    /// Exit after this number of events
-    #[arg(long, short = 'c', value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) count: Option<u64>,
 }
 
 #[derive(Args)]

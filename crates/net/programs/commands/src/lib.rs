@@ -18,6 +18,7 @@ pub mod logs;
 mod mesh;
 pub mod operators;
 mod print;
+pub mod publish;
 pub mod rpc;
 mod scrubs;
 mod signals;

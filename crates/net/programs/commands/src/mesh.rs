@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::{Exit, Failure, Printer};
 use net_host::health::verdict;
-use net_host::questions::{QUESTIONS, Query};
+use net_host::questions::{QUESTIONS, Query, answer};
 
 /// Time to wait for answers, unless --timeout says it.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Mesh {
     /// The node of the command itself.
     pub node: MeshNode,
-    /// The node that is asked, which it is connected with.
+    /// The node that is asked, which it is connected with. A program of a cluster asks itself.
     pub gate: Gate,
     /// Time to wait for answers.
     pub timeout: Duration,
@@ -78,8 +78,17 @@ impl Mesh {
         })
     }
 
+    fn asks_itself(&self) -> bool {
+        self.gate.node() == self.node.node_id()
+    }
+
     /// Asks the node.
     pub async fn ask(&self, question: Query) -> Result<Value, Failure> {
+        if self.asks_itself()
+            && let Some(answer) = answer(&self.node, &question)
+        {
+            return Ok(answer);
+        }
         let body = serde_json::to_vec(&question).map_err(|e| Failure::other(e.to_string()))?;
         let reply = self.call(self.gate.node(), QUESTIONS, body.into()).await?;
         serde_json::from_slice(&reply.body)
@@ -127,7 +136,10 @@ impl Mesh {
         if let Some(named) = self.names.get(text) {
             return Ok(PeerAddr { relays: self.relays(), ..named.clone() });
         }
-        let members = self.ask(Query::Members).await?;
+        let members = match self.asks_itself() {
+            true => self.offers(None).await?.into(),
+            false => self.ask(Query::Members).await?,
+        };
         let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
         let begins = |member: &&Value| {
             ["node", "identity"].iter().any(|key| {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
-use net_node::{Client, RpcError, Status};
+use net_node::{Client, RpcError, Status, Verb};
 use serde_json::{Value, json};
 
 use crate::input::text_of;
@@ -56,6 +56,8 @@ async fn client<'a>(mesh: &Mesh, options: &'a Call) -> Result<(Client, &'a str),
         let message = format!("invalid method {:?}: expected SERVICE.METHOD", options.method);
         return Err(Failure::usage(message));
     };
+    let right = mesh.node.check_right(Verb::Call, &options.method);
+    right.map_err(|lack| Failure::new(Exit::Denied, lack.to_string()))?;
     let peer = match &options.on {
         Some(node) => mesh.reach(node, None).await?,
         None => {

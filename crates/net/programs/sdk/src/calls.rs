@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_node::{
     AnyOptions, CallOptions, Callers, Codec, EntityId, HandlerFuture, MeshNode, RpcContext,
-    RpcFailure, ServeHandle, ServiceName, Status,
+    RpcFailure, ServeHandle, ServiceName, Status, Verb,
 };
 use net_types::limits::DEFAULT_CALL_DEADLINE;
 use net_types::lock;
@@ -89,6 +89,8 @@ impl Client {
 
     /// Waits until a node is known that serves the method.
     async fn find(&self, mesh: &MeshNode, name: &ServiceName, end: Instant) -> Result<(), Error> {
+        let right = mesh.check_right(Verb::Call, name.as_str());
+        right.map_err(|lack| Error::new(ErrorKind::Denied, lack.to_string()))?;
         let is_served = |_: &MeshNode| (!mesh.providers(name.as_str()).is_empty()).then_some(());
         self.node.heard(end, is_served).await?.ok_or_else(|| {
             Error::new(ErrorKind::NotFound, format!("no node serves {}", name.as_str()))

@@ -124,6 +124,7 @@ pub(crate) struct OpenDaemons(Node);
 impl OpenDaemons {
     /// Through a node that runs daemons, as soon as one is known.
     async fn daemons(&self) -> Result<Daemons, Error> {
+        self.0.full_mesh()?;
         self.0.heard(Instant::now() + PROVIDER_TIME, Daemons::find).await?.ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, "no node of the mesh runs daemons").with_hint(
                 "Start one with `net-mesh node start`, or host a kind of daemon in this program",
@@ -221,7 +222,7 @@ impl Node {
         &self,
         kinds: Vec<(String, Arc<dyn Function>)>,
     ) -> Result<Arc<Serving>, Error> {
-        let mesh = self.mesh()?;
+        let mesh = self.full_mesh()?;
         let host = self.host().ok_or_else(|| {
             let message = "a node that runs daemons must store logs and blobs";
             Error::new(ErrorKind::InvalidArgument, message)

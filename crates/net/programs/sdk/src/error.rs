@@ -164,7 +164,7 @@ impl From<SubscribeError> for Error {
     fn from(error: SubscribeError) -> Self {
         let kind = match error {
             SubscribeError::Closed => return Self::closed(),
-            SubscribeError::Refused(_) => ErrorKind::Denied,
+            SubscribeError::Refused(_) | SubscribeError::NoRight(_) => ErrorKind::Denied,
             SubscribeError::TooMany => ErrorKind::Unavailable,
             SubscribeError::Name(_) | SubscribeError::Group => ErrorKind::InvalidArgument,
         };
@@ -175,6 +175,7 @@ impl From<SubscribeError> for Error {
 impl From<ServeError> for Error {
     fn from(error: ServeError) -> Self {
         let kind = match error {
+            ServeError::NoRight(_) => ErrorKind::Denied,
             ServeError::Taken { .. } => ErrorKind::Conflict,
             ServeError::Name(_) | ServeError::Offer(_) => ErrorKind::InvalidArgument,
         };

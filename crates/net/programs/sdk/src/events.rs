@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::limits::MAX_OPEN_CHANNELS;
-use crate::{Error, ErrorKind, Node};
+use crate::{Error, ErrorKind, Node, WeakNode};
 
 /// Time in which subscribers hear of a new channel.
 const FIRST_SUBSCRIBER_TIME: Duration = Duration::from_secs(2);
@@ -75,6 +75,7 @@ pub struct Event {
 /// Receives events until it is dropped.
 pub struct Subscription {
     events: net_node::Subscription,
+    node: WeakNode,
     lost: u64,
     joined: usize,
 }
@@ -101,7 +102,7 @@ impl Subscription {
                 }
             }
         }
-        Ok(None)
+        self.node.upgrade().and_then(|node| node.refusal()).map_or(Ok(None), Err)
     }
 }
 
@@ -161,6 +162,7 @@ impl Node {
         }
         let publisher = mesh.publisher(config).map_err(|error| match error {
             RegisterError::Taken(_) => Error::new(ErrorKind::Conflict, error.to_string()),
+            RegisterError::NoRight(_) => Error::new(ErrorKind::Denied, error.to_string()),
             RegisterError::TooMany => Error::new(ErrorKind::Unavailable, error.to_string()),
         })?;
         let channel = Arc::new(Channel {
@@ -178,6 +180,6 @@ impl Node {
         // Publishers may come later: there is nothing to wait for.
         let options = SubscribeOptions { wait: Duration::ZERO, ..SubscribeOptions::default() };
         let events = self.mesh()?.subscribe(channel, options).await?;
-        Ok(Subscription { events, lost: 0, joined: 0 })
+        Ok(Subscription { events, node: self.downgrade(), lost: 0, joined: 0 })
     }
 }

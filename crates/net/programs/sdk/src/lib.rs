@@ -36,7 +36,7 @@ pub use events::{Event, Subscription};
 pub use items::Items;
 pub use logs::{LogEvent, Memory, Task};
 pub use mesh::{Member, Offer};
-pub use node::{Node, StartOptions, WeakNode, close_all};
+pub use node::{Node, Refusal, StartOptions, WeakNode, close_all};
 #[doc(hidden)]
 pub use object::{Arguments, refused, unknown};
 pub use object::{Class, Function, Listed, Object, Operation, Work};

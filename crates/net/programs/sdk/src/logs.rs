@@ -178,12 +178,12 @@ impl Node {
         self.mesh()?;
         let settings =
             replicas.map_or_else(Settings::default, |count| Settings::replicas(count as usize));
-        Ok(OpenLog(self.logs().open_or_create(name, settings).await?))
+        Ok(OpenLog(self.logs()?.open_or_create(name, settings).await?))
     }
 
     pub(crate) async fn log_names(&self) -> Result<Vec<String>, Error> {
         self.mesh()?;
-        Ok(self.logs().names().await?)
+        Ok(self.logs()?.names().await?)
     }
 }
 

@@ -52,7 +52,7 @@ impl From<OfferError> for Error {
 impl Node {
     /// Where other nodes can join this one, for [`Node::connect`].
     pub fn address(&self) -> Result<String, Error> {
-        let (identity, mut addr) = (self.identity(), self.mesh()?.local_addr());
+        let (identity, mut addr) = (self.identity(), self.full_mesh()?.local_addr());
         if addr.ip().is_unspecified() {
             addr.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
         }
@@ -68,7 +68,7 @@ impl Node {
                 invalid(format!("invalid address {address:?}"))
                     .with_hint("Use the form IDENTITY@HOST:PORT")
             })?;
-        let mesh = self.mesh()?;
+        let mesh = self.full_mesh()?;
         mesh.add_peer_at(entity, place.to_owned());
         let has_session = mesh.until(|mesh| mesh.has_session(entity.node_id()).then_some(()));
         let connected = tokio::time::timeout(crate::neighbours::CONNECT_TIME, has_session);
@@ -86,7 +86,7 @@ impl Node {
             latency: member.time.as_secs_f64(),
             addresses: member.addrs.iter().map(ToString::to_string).collect(),
         };
-        Ok(self.mesh()?.members().into_iter().map(|(_, known)| member(known)).collect())
+        Ok(self.full_mesh()?.members().into_iter().map(|(_, known)| member(known)).collect())
     }
 
     /// Tells the mesh what this program can do, in place of what it said before.

@@ -127,6 +127,9 @@ async fn store(mesh: &MeshNode, folder: &Path, secret: &Path) -> Result<Host, Er
     Ok(host)
 }
 
+/// Tells why a cluster has ended a node, if it has.
+pub type Refusal = Box<dyn Fn() -> Option<Error> + Send + Sync>;
+
 /// A node of the mesh, as a program holds it. Clones are the same node.
 #[derive(Clone)]
 pub struct Node {
@@ -141,6 +144,8 @@ struct Inner {
     channels: Mutex<BTreeMap<String, Arc<Channel>>>,
     kept: Mutex<Kept>,
     stored: Option<Host>,
+    /// Only a restricted node has it.
+    refusal: Option<Refusal>,
     logs: Logs,
     db: OnceLock<Arc<NetDb>>,
     other_tools: OnceLock<MeshTools>,
@@ -208,8 +213,32 @@ impl Node {
             Some(folder) => Some(store(&mesh, folder, machine.secret_file()).await?),
             None => None,
         };
-        let logs =
-            stored.as_ref().map_or_else(|| Logs::new(&mesh), |own| own.logs().logs().clone());
+        let node = Self::new(&mesh, stored, claim, None);
+        let (followed, secrets) = (mesh.clone(), machine.clone());
+        tokio::spawn(async move {
+            secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
+        });
+        let mut neighbours = Neighbours::new(mesh, machine);
+        neighbours.join().await?;
+        *lock(&node.inner.neighbours) = Some(tokio::spawn(neighbours.follow()));
+        if node.inner.stored.is_some() {
+            node.is_needed();
+        }
+        Ok(node)
+    }
+
+    /// The node of a program that a cluster has let in for events, calls and tools.
+    pub fn restricted(mesh: &MeshNode, refusal: Refusal) -> Self {
+        Self::new(mesh, None, None, Some(refusal))
+    }
+
+    fn new(
+        mesh: &MeshNode,
+        stored: Option<Host>,
+        claim: Option<Claim>,
+        refusal: Option<Refusal>,
+    ) -> Self {
+        let logs = stored.as_ref().map_or_else(|| Logs::new(mesh), |own| own.logs().logs().clone());
         let node = Self {
             inner: Arc::new(Inner {
                 mesh: mesh.clone(),
@@ -218,6 +247,7 @@ impl Node {
                 channels: Mutex::default(),
                 kept: Mutex::default(),
                 stored,
+                refusal,
                 logs,
                 db: OnceLock::new(),
                 other_tools: OnceLock::new(),
@@ -232,17 +262,7 @@ impl Node {
             open.retain(|(_, node)| node.strong_count() > 0);
             open.push((std::process::id(), Arc::downgrade(&node.inner)));
         }
-        let (followed, secrets) = (mesh.clone(), machine.clone());
-        tokio::spawn(async move {
-            secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
-        });
-        let mut neighbours = Neighbours::new(mesh, machine);
-        neighbours.join().await?;
-        *lock(&node.inner.neighbours) = Some(tokio::spawn(neighbours.follow()));
-        if node.inner.stored.is_some() {
-            node.is_needed();
-        }
-        Ok(node)
+        node
     }
 
     /// Finds this node as long as it is open.
@@ -264,8 +284,22 @@ impl Node {
     pub fn mesh(&self) -> Result<&MeshNode, Error> {
         match self.is_closed() {
             true => Err(Error::closed()),
-            false => Ok(&self.inner.mesh),
+            false => self.refusal().map_or(Ok(&self.inner.mesh), Err),
         }
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.inner.refusal.as_ref()?()
+    }
+
+    /// The same for work that needs the mesh secret.
+    pub(crate) fn full_mesh(&self) -> Result<&MeshNode, Error> {
+        if self.inner.refusal.is_some() {
+            let message = "the node of a cluster has only events, calls and tools";
+            let hint = "Use aspen-cli for the cluster's members, logs, files and daemons";
+            return Err(Error::new(ErrorKind::Denied, message).with_hint(hint));
+        }
+        self.mesh()
     }
 
     /// The channels that this node publishes, by name.
@@ -297,8 +331,8 @@ impl Node {
         lock(&self.inner.kept)
     }
 
-    pub(crate) fn logs(&self) -> &Logs {
-        &self.inner.logs
+    pub(crate) fn logs(&self) -> Result<&Logs, Error> {
+        self.full_mesh().map(|_| &self.inner.logs)
     }
 
     /// What this node stores, if it stores something.
@@ -313,8 +347,8 @@ impl Node {
 
     /// The tasks and memories of the mesh.
     pub(crate) fn db(&self) -> Result<Arc<NetDb>, Error> {
-        self.mesh()?;
-        let db = || Arc::new(NetDb::new(self.logs(), &self.identity()));
+        let logs = self.logs()?;
+        let db = || Arc::new(NetDb::new(logs, &self.identity()));
         Ok(self.inner.db.get_or_init(db).clone())
     }
 

@@ -79,7 +79,7 @@ operations! {
         log(name: String, replicas: Option<u64>) => node.log(&name, replicas).await.map(Arc::new);
         logs() => node.log_names().await;
         remove_log(name: String) => {
-            node.logs().remove(&name).await?;
+            node.logs()?.remove(&name).await?;
             Ok(())
         };
         tasks() => Ok(Arc::new(OpenTasks(node.db()?)));

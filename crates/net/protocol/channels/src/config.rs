@@ -5,7 +5,7 @@
 use core::time::Duration;
 
 use net_crypto::TokenChain;
-use net_mesh_core::{Class, StreamMode};
+use net_mesh_core::{Class, NoRight, StreamMode};
 use net_types::limits::MAX_CHANNEL_EVENT_BYTES;
 use net_types::{EntityId, Visibility};
 use thiserror::Error;
@@ -105,6 +105,9 @@ impl Default for SubscribeOptions {
 /// Why a channel was not set up.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegisterError {
+    /// The node may not do this.
+    #[error(transparent)]
+    NoRight(#[from] NoRight),
     /// This node publishes it already.
     #[error("channel {0} already has a publisher on this node")]
     Taken(ChannelName),
@@ -130,6 +133,9 @@ pub enum PublishError {
 /// Why there is no subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SubscribeError {
+    /// The node may not do this.
+    #[error(transparent)]
+    NoRight(#[from] NoRight),
     /// The channel name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),

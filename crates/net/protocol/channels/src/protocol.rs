@@ -6,7 +6,7 @@
 use net_crypto::{EntityKeypair, TokenChain};
 use net_mesh_core::{
     CloseReason, Cx, DropReason, Message, PeerEvent, Protocol, ResetReason, StreamEvent, StreamRef,
-    Topic,
+    Topic, Verb,
 };
 use net_types::{ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId, UnixMillis};
 
@@ -87,6 +87,7 @@ impl<R: Reader> Channels<R> {
         cx: &mut Cx<'_>,
         config: ChannelConfig,
     ) -> Result<ChannelHash, RegisterError> {
+        cx.check_own_right(Verb::Publish, config.name.as_str())?;
         let (publishing, mut work) = self.publishing(cx);
         let registered = publishing.register(&mut work, config);
         self.settle(cx);
@@ -157,6 +158,7 @@ impl<R: Reader> Channels<R> {
         options: SubscribeOptions,
         reader: R,
     ) -> Result<SubscriptionId, SubscribeError> {
+        cx.check_own_right(Verb::Subscribe, pattern.as_str().trim_start_matches('/'))?;
         let (subscribing, mut reach) = self.subscribing(cx);
         let id = subscribing.subscribe(&mut reach, pattern, options, reader);
         self.settle(cx);
@@ -191,10 +193,11 @@ impl<R: Reader> Channels<R> {
 
     /// Names of this node's channels that come after `after`, [`MAX_LISTED_CHANNELS`] at most: those that a
     /// peer may subscribe to without a token.
-    pub fn names(&self, cx: &Cx<'_>, peer: NodeId, after: &str) -> Vec<ChannelName> {
-        let session = self.links.session_of(cx, peer);
+    pub fn names(&self, cx: &Cx<'_>, peer: EntityId, after: &str) -> Vec<ChannelName> {
+        let session = self.links.session_of(cx, peer.node_id());
         let listener = session.and_then(|session| cx.subnet_of(session)).unwrap_or(cx.subnet());
         let open = self.publishing.open_to(cx.subnet(), listener);
+        let open = open.filter(|name| cx.check_right(peer, Verb::Subscribe, name.as_str()).is_ok());
         open.filter(|name| name.as_str() > after).take(MAX_LISTED_CHANNELS).cloned().collect()
     }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use net_crypto::Scope;
-use net_mesh_core::DropReason;
+use net_mesh_core::{DropReason, Verb};
 use net_types::limits::MAX_PEER_STREAMS;
 use net_types::{Backoff, ChannelHash, EntityId, Instant, NodeId, SessionId, StreamId};
 
@@ -436,6 +436,8 @@ impl<R: Reader> Subscribing<R> {
         if !is_asked || !subscription.pattern.covers(&name) {
             return Err(None);
         }
+        // Not a refusal: a publisher without the right must not make the subscription fail.
+        reach.cx.check_right(publisher, Verb::Publish, name.as_str()).map_err(|_| None)?;
         let roots = &subscription.options.publisher_roots;
         let access = Access { require_token: !roots.is_empty(), token_roots: roots.clone() };
         let (claim, chain) = ((publisher, Scope::PUBLISH, &name), accepted.chain.as_ref());
@@ -459,6 +461,10 @@ impl<R: Reader> Subscribing<R> {
             return;
         };
         let Some(subscription) = self.subscriptions.get_mut(&id) else { return };
+        // Only a node that may publish all of these channels can make the subscription fail.
+        let right = reach.cx.check_right(entity, Verb::Publish, subscription.pattern.as_str());
+        let reason =
+            if right.is_ok() || reason.is_passing() { reason } else { Reason::UnknownChannel };
         let has_feeds = subscription.has_feeds(entity);
         match subscription.nodes.get_mut(&node) {
             Some(state) if has_feeds && reason.is_passing() => *state = State::Partial(session),

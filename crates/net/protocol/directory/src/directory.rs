@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net_caps::{CapabilityIndex, CapabilitySet, Predicate, SERVICE, Subject};
-use net_mesh_core::{Cx, Message, PeerEvent, Protocol, ResetReason, StreamEvent, StreamRef, Topic};
+use net_mesh_core::{
+    Cx, Message, PeerEvent, Protocol, ResetReason, StreamEvent, StreamRef, Topic, Verb,
+};
 use net_types::limits::MAX_OFFER_WAIT;
 use net_types::{EntityId, Instant, NodeId};
 
@@ -138,6 +140,7 @@ impl Directory {
 
     /// Stands in line for a resource.
     pub fn claim(&mut self, cx: &Cx<'_>, resource: &str) -> Result<(), OfferError> {
+        cx.check_own_right(Verb::Serve, resource)?;
         if self.own.claims.contains_key(resource) {
             return Ok(());
         }

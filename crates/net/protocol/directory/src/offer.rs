@@ -9,7 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use net_caps::CapabilitySet;
+use net_caps::{CapabilitySet, SERVICE};
+use net_mesh_core::{NoRight, Rights, Verb};
 use net_types::limits::MAX_ANNOUNCEMENT_BYTES;
 use net_wire::{DecodeError, Reader, within};
 
@@ -85,6 +86,13 @@ pub(crate) fn parent(service: &str) -> Option<&str> {
 }
 
 impl Offer {
+    /// Fails if the offer has a service or a claim that its node has no right to.
+    pub fn check(&self, rights: &Rights) -> Result<(), NoRight> {
+        let mut names =
+            self.capabilities.values(SERVICE).chain(self.claims.keys().map(String::as_str));
+        names.try_for_each(|name| rights.check(Verb::Serve, name))
+    }
+
     /// Who may call a service or a method of one, if not every node.
     pub fn callers(&self, service: &str) -> Option<&Callers> {
         self.restricted.get(service).or_else(|| self.restricted.get(parent(service)?))

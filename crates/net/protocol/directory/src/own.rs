@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net_caps::{BadSet, CapabilitySet};
+use net_mesh_core::NoRight;
 use net_wire::DecodeError;
 
 use crate::{Callers, Offer, State};
@@ -14,6 +15,9 @@ use crate::{Callers, Offer, State};
 /// Why an offer does not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OfferError {
+    /// The node may not do this.
+    #[error(transparent)]
+    NoRight(#[from] NoRight),
     /// There is more than one announcement takes.
     #[error("the node offers more than an announcement takes: {0}")]
     TooLarge(#[from] DecodeError),

@@ -54,8 +54,10 @@ pub struct EndpointConfig {
     /// Whether an all-zero secret, a mesh without one, is meant.
     pub allow_open_mesh: bool,
     /// Whether holders of the [guest key](MeshSecrets::guest_key) get sessions. Only protocols that
-    /// [serve guests](crate::Protocol::serves_guests) hear of them, and nothing is relayed for them.
+    /// [serve guests](crate::Protocol::serves_guests) hear of them.
     pub admits_guests: bool,
+    /// Whether the secret proves nothing, so that this node and its peers need [rights](crate::Cx::set_rights).
+    pub is_restricted: bool,
     /// Which identities may be peers.
     pub policy: PeerPolicy,
     /// Where the node is in the tree of subnets.
@@ -91,6 +93,7 @@ impl EndpointConfig {
             secrets: secrets.into(),
             allow_open_mesh: false,
             admits_guests: false,
+            is_restricted: false,
             policy: PeerPolicy::Open,
             subnet: SubnetPath::default(),
             relay: RelayPolicy::Mesh,

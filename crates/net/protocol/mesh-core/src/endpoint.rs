@@ -7,7 +7,7 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use net_crypto::{EntityKeypair, RngCore, Seeded};
@@ -29,6 +29,7 @@ use crate::loop_filter::LoopFilter;
 use crate::neighbours::Neighbours;
 use crate::peers::Peer;
 use crate::response_cache::Origin;
+use crate::rights::RightsTable;
 use crate::routes::Routes;
 use crate::session_table::{SessionTable, Slot};
 use crate::timers::{Timer, Timers};
@@ -52,6 +53,9 @@ pub struct Endpoint {
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     pub(crate) neighbours: Neighbours,
     pub(crate) routes: Routes,
+    pub(crate) rights: RightsTable,
+    /// The guests that count as neighbours.
+    pub(crate) relayed_guests: BTreeSet<NodeId>,
     pub(crate) passed: LoopFilter,
     pub(crate) timers: Timers,
     pub(crate) carry: Option<DeferredPacket>,
@@ -82,6 +86,8 @@ impl Endpoint {
             sessions: SessionTable::default(),
             provisional_sessions: 0,
             peers: BTreeMap::new(),
+            rights: RightsTable::new(),
+            relayed_guests: BTreeSet::new(),
             timers: Timers::default(),
             carry: None,
             events: VecDeque::new(),

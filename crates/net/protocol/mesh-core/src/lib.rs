@@ -30,6 +30,7 @@ mod peers;
 mod protocol;
 mod relay;
 mod response_cache;
+mod rights;
 mod routes;
 mod secrets;
 mod session_table;
@@ -44,6 +45,7 @@ pub use event::{Event, PeerStatus, Population, SessionPath};
 pub use mesh::{Entry, Mesh, Protocols};
 pub use protocol::{Cx, Message, PeerEvent, Protocol, StreamRef};
 pub use relay::Relayed;
+pub use rights::{NoRight, Rights, Verb};
 pub use routes::Route;
 pub use transmit::Transmit;
 

@@ -1,4 +1,5 @@
-//! The nodes that this one reaches without a relay, by node id and by address. Guests are no neighbours.
+//! The nodes that this one reaches without a relay, by node id and by address. A guest is one only
+//! while this node [relays for it](Endpoint::relay_for_guest).
 //!
 //! Invariants: an entry is of a session that is in use, and names the address that the session sends to, as
 //! it was when the session was polled last; the hashes have a seed of the node's own, since peers choose
@@ -90,8 +91,9 @@ impl Endpoint {
     pub(crate) fn note_neighbour(&mut self, slot: usize) {
         let Some(entry) = self.sessions.get_mut(slot) else { return };
         let path = entry.session.path();
-        let is_one =
-            entry.session.phase() == Phase::Established && !path.is_routed && !entry.is_guest;
+        let is_one = entry.session.phase() == Phase::Established
+            && !path.is_routed
+            && (!entry.is_guest || self.relayed_guests.contains(&entry.peer));
         let addr = is_one.then_some(path.addr);
         if entry.neighbour_at != addr {
             let before = core::mem::replace(&mut entry.neighbour_at, addr);

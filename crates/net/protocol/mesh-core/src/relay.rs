@@ -108,6 +108,11 @@ impl Endpoint {
 
     /// Whether the node passes on what a neighbour hands it.
     fn may_relay(&self, from: usize, routing: &RoutingHeader) -> bool {
+        if let Some(guest) = self.sessions.get(from).filter(|entry| entry.is_guest)
+            && (guest.peer != routing.source || !self.relayed_guests.contains(&routing.destination))
+        {
+            return false;
+        }
         match self.config.relay {
             RelayPolicy::Off => false,
             RelayPolicy::Mesh => true,

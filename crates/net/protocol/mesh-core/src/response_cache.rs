@@ -215,7 +215,7 @@ impl Endpoint {
         if x25519_public(&entity) != Ok(init.remote_static) || entity == self.entity {
             return self.counters.dropped(DropReason::HandshakeNoise);
         }
-        if !self.config.policy.allows(&entity) || self.yields_to_own_dial(now, entity) {
+        if !self.answers(&entity) || self.yields_to_own_dial(now, entity) {
             return self.counters.dropped(DropReason::HandshakeRefused);
         }
         if !self.is_newest_or_fits(&hello) {

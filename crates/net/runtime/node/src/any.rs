@@ -16,6 +16,7 @@ use net_balancer::{Attempts, Failure, Outcome, Pick, Plan, Pool, Routing, Step, 
 use net_directory::caps::Predicate;
 use net_directory::limits::MAX_FOUND_SERVICES;
 use net_directory::{Callers, Group};
+use net_mesh_core::Verb;
 use net_rpc::{
     CallOptions, RpcError, RpcFailure, RpcReply, STOPPING, ServiceName, Status, TOO_SLOW, UPSTREAM,
 };
@@ -130,6 +131,16 @@ fn candidates(
     service: &str,
     only: Option<&Predicate>,
 ) -> Result<Arc<[NodeId]>, RpcError> {
+    let endpoint = core.mesh.endpoint();
+    if let Err(lack) = endpoint.check_right(endpoint.entity_id(), Verb::Call, service) {
+        let RpcFailure { status, kind, body, .. } = denied();
+        return Err(RpcError::ServerError {
+            status,
+            kind: kind.to_owned(),
+            detail: lack.to_string(),
+            body,
+        });
+    }
     let (entry, own) = (core.directory, core.mesh.endpoint().entity_id().node_id());
     let groups: BTreeSet<Group> = core.memberships.keys().copied().collect();
     let directory = core.mesh.get_mut(entry);

@@ -26,7 +26,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Option<(ServiceName, Handler)> {
         let after = String::from_utf8_lossy(&body);
         let names = shared.upgrade().map(|shared| {
             let now = shared.now();
-            shared.lock().channels(now, |channels, cx| channels.names(cx, context.peer, &after))
+            shared.lock().channels(now, |channels, cx| channels.names(cx, context.entity, &after))
         });
         let names = names.unwrap_or_default();
         let names: Vec<&str> = names.iter().map(ChannelName::as_str).collect();

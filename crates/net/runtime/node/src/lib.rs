@@ -78,9 +78,9 @@ pub use net_directory::{
     BadGroup, Callers, DirectoryCounts, Group, Known, Offer, OfferError, State, caps,
 };
 pub use net_mesh_core::{
-    Class, Cx, DialError, Entry, Message, PeerEvent, PeerPolicy, PeerStatus, Protocol, Protocols,
-    RelayPolicy, ResetReason, StreamConfig, StreamEvent, StreamMode, StreamRef, Subprotocol, Topic,
-    Undelivered,
+    Class, Cx, DialError, Entry, Message, NoRight, PeerEvent, PeerPolicy, PeerStatus, Protocol,
+    Protocols, RelayPolicy, ResetReason, Rights, Route, StreamConfig, StreamEvent, StreamMode,
+    StreamRef, Subprotocol, Topic, Undelivered, Verb,
 };
 pub use net_rpc::{
     CallOptions, Codec, HandlerFuture, RpcContext, RpcError, RpcFailure, RpcHandler, RpcReply,

@@ -115,6 +115,23 @@ impl MeshNode {
         self.shared.lock().mesh.endpoint().connected(now).collect()
     }
 
+    /// Where the packets of a peer come from, if it has a session without relays.
+    pub fn seen_at(&self, peer: NodeId) -> Option<SocketAddr> {
+        let core = self.shared.lock();
+        let endpoint = core.mesh.endpoint();
+        endpoint.way(endpoint.live_session(peer)?).filter(|way| !way.is_routed).map(|way| way.addr)
+    }
+
+    /// The node's port at each address of this machine that it listens at.
+    pub fn local_addrs(&self) -> Vec<SocketAddr> {
+        let bound = self.local_addr();
+        if !bound.ip().is_unspecified() {
+            return vec![bound];
+        }
+        let ips = networks::addrs().into_iter().filter(|ip| ip.is_ipv4() || bound.is_ipv6());
+        ips.map(|ip| SocketAddr::new(ip, bound.port())).collect()
+    }
+
     /// Asks all peers whether they are there, also those at rest. [`MeshNode::peers`] tells two seconds later
     /// which did not answer.
     pub fn ask_peers(&self) {

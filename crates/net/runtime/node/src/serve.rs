@@ -11,9 +11,9 @@ use net_rpc::limits::MAX_SERVICES;
 use net_rpc::{HandlerFuture, RpcContext, RpcHandler, ServiceName, ServiceNameError, Shape};
 use thiserror::Error;
 
-use crate::MeshNode;
 use crate::shared::Shared;
 use crate::state::Handler;
+use crate::{MeshNode, NoRight};
 
 /// The service of every node that sends back what it gets, by which others measure the way to it.
 pub const ECHO: &str = "net.echo";
@@ -27,6 +27,9 @@ pub(crate) fn echo() -> Option<(ServiceName, Handler)> {
 /// Why a service was not added.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ServeError {
+    /// The node may not do this.
+    #[error(transparent)]
+    NoRight(#[from] NoRight),
     /// The name is served already, or the node has as many services as it may.
     #[error("{name} is served already, or the node has {MAX_SERVICES} services")]
     Taken {
@@ -84,9 +87,8 @@ impl MeshNode {
         shape: Shape,
         handler: Arc<dyn RpcHandler>,
     ) -> Result<ServeHandle, ServeError> {
-        let (now, serves_guests) =
-            (self.shared.now(), self.shared.lock().serves_guests(name.as_str()));
-        let handler = Handler { serves_guests, ..Handler::for_all(handler) };
+        let (now, handler) =
+            (self.shared.now(), self.shared.lock().handler(&name, handler.clone())?);
         if !self.shared.lock().rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }
@@ -115,11 +117,8 @@ impl MeshNode {
         let some = (!callers.is_all()).then(|| Arc::new(callers.clone()));
         let now = self.shared.now();
         let mut core = self.shared.lock();
-        let handler = Handler {
-            answers: handler,
-            callers: some,
-            serves_guests: core.serves_guests(name.as_str()),
-        };
+        // A clone, so that a refusal runs no destructor of the application under the lock.
+        let handler = Handler { callers: some, ..core.handler(&name, handler.clone())? };
         if !core.rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }

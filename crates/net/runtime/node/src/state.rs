@@ -14,7 +14,7 @@ use net_crypto::{RngCore, Seeded};
 use net_directory::{Callers, Directory};
 use net_discovery::Discovery;
 use net_mesh_core::{Cx, Endpoint, Entry, Mesh, Protocols, Subprotocol, Undelivered};
-use net_rpc::{CallResult, RpcHandler, Waiter};
+use net_rpc::{CallResult, RpcHandler, ServiceName, Waiter};
 use net_types::{Instant, NodeId};
 use tokio::sync::oneshot;
 
@@ -34,12 +34,14 @@ pub(crate) struct Handler {
     /// `None` if all may call.
     pub(crate) callers: Option<Arc<Callers>>,
     pub(crate) serves_guests: bool,
+    /// The name that callers need a right to; only on a restricted node.
+    pub(crate) restricted_as: Option<ServiceName>,
 }
 
 impl Handler {
     /// One that answers every node.
     pub(crate) fn for_all(answers: Arc<dyn RpcHandler>) -> Self {
-        Self { answers, callers: None, serves_guests: false }
+        Self { answers, callers: None, serves_guests: false, restricted_as: None }
     }
 }
 

@@ -293,7 +293,8 @@ impl Protocol for StreamTable {
     fn on_stream(&mut self, cx: &mut Cx<'_>, stream: StreamRef, event: StreamEvent) {
         match (event, self.get_mut(stream.session, stream.id)) {
             (StreamEvent::Opened { mode }, _) => {
-                if !self.opened(stream, mode) {
+                // No right covers a stream of an application.
+                if cx.is_restricted() || !self.opened(stream, mode) {
                     cx.reset_stream(stream.session, stream.id, ResetReason::Refused);
                 }
             }

@@ -6,6 +6,7 @@
 
 mod blobs;
 mod operators;
+mod programs;
 mod wants;
 pub(crate) mod words;
 
@@ -27,7 +28,8 @@ use net_commands::deck::run as run_deck;
 use net_commands::ice::IceCommand;
 use net_commands::logs::{LogCommand, run as run_log};
 use net_commands::operators::OperatorCommand;
-use net_commands::rpc::{RpcCommand, run as run_rpc};
+use net_commands::publish::{Publish, Subscribe, publish, subscribe};
+use net_commands::rpc::{self, RpcCommand};
 use net_commands::{Mesh, Printer};
 use net_redex::Gate;
 use serde_json::Value;
@@ -52,6 +54,13 @@ pub(crate) enum MeshCommand {
     Daemon(Shared<DaemonCommand>),
     /// Call the services that programs of the mesh offer.
     Rpc(Shared<RpcCommand>),
+    /// Publish events on a channel, from arguments or from each line of stdin.
+    Pub(Plain<Publish>),
+    /// Print the events of a channel until Ctrl-C.
+    Sub(Plain<Subscribe>),
+    /// List the running programs that publish, subscribe, serve or call.
+    #[command(after_help = "Example:\n  aspen-cli programs")]
+    Programs(Globals),
     /// Show nodes, daemons, logs, failures and actions on one screen.
     #[command(after_help = "\
 Press ? for the keys.
@@ -73,7 +82,7 @@ Examples:
     Operator(Signed<OperatorCommand>),
     /// Show who did what.
     #[command(after_help = "Examples:\n  aspen-cli audit\n  aspen-cli audit --follow --who alice")]
-    Audit(Audit),
+    Audit(Plain<AuditOptions>),
 }
 
 /// A command with the global options that it needs.
@@ -118,11 +127,11 @@ pub(crate) struct OfNode {
     node: Option<String>,
 }
 
-/// `audit`.
+/// A command without subcommands.
 #[derive(Debug, Args)]
-pub(crate) struct Audit {
+pub(crate) struct Plain<O: Args> {
     #[command(flatten)]
-    options: AuditOptions,
+    options: O,
     #[command(flatten)]
     globals: Globals,
 }
@@ -207,11 +216,21 @@ async fn carry_out(
             }
             run_daemon(&mesh, &shared.command, &printer).await?;
         }
-        MeshCommand::Rpc(shared) => {
-            let logs = ClusterLogs::open(client, vec![Intent::Ask {}]).await?;
-            let (mesh, printer) = shared.reach(client, logs.gate()).await?;
-            run_rpc(&mesh, &shared.command, &printer).await?;
+        MeshCommand::Rpc(Shared { command, globals }) => {
+            let run =
+                async |mesh: &Mesh, printer: &Printer| rpc::run(mesh, &command, printer).await;
+            programs::as_program(client, &globals, run).await?;
         }
+        MeshCommand::Pub(Plain { options, globals }) => {
+            let run = async |mesh: &Mesh, printer: &Printer| publish(mesh, &options, printer).await;
+            programs::as_program(client, &globals, run).await?;
+        }
+        MeshCommand::Sub(Plain { options, globals }) => {
+            let run =
+                async |mesh: &Mesh, printer: &Printer| subscribe(mesh, &options, printer).await;
+            programs::as_program(client, &globals, run).await?;
+        }
+        MeshCommand::Programs(globals) => programs::ls(client, &globals.printer()).await?,
         MeshCommand::Blob(shared) => blobs::run(client, shared).await?,
         MeshCommand::Transfer(shared) => blobs::run_transfer(client, shared).await?,
         MeshCommand::Deck { json, timeout } => {
@@ -246,6 +265,10 @@ impl<C: Subcommand> Shared<C> {
 }
 
 impl Globals {
+    fn printer(&self) -> Printer {
+        Printer::new(self.json).quiet(self.quiet).verbose(self.verbose > 0)
+    }
+
     /// The mesh through a member that lets the client in. Nodes have the names of the members.
     async fn reach(
         &self,
@@ -262,7 +285,6 @@ impl Globals {
         let name = |member: &ClusterMember| (told.name(member.node_id), member.addr.clone());
         let all = &told.state.nodes;
         mesh.names = all.iter().flat_map(words).chain(all.iter().map(name)).collect();
-        let printer = Printer::new(self.json).quiet(self.quiet).verbose(self.verbose > 0);
-        Ok((mesh, printer.names(members::names(&told))))
+        Ok((mesh, self.printer().names(members::names(&told))))
     }
 }

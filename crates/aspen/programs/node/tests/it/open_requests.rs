@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` that only asks about the
 /// mesh is another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 19] = [
+const ANY_TOKEN: [(&str, &str); 21] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
@@ -17,6 +17,7 @@ const ANY_TOKEN: [(&str, &str); 19] = [
     ("GetMetrics", "counts for monitoring, without keys or values"),
     ("GetNodeAuthority", "a certificate, which clients must trust"),
     ("GetPluginStates", "whether plugins run, without their data"),
+    ("GetProgramRights", "it is about the caller's own token"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),
     ("GetStatus", "only without the names of locks, queues and jobs"),
     ("GetVerdict", "only without the names of logs, files and daemons"),
@@ -26,6 +27,10 @@ const ANY_TOKEN: [(&str, &str); 19] = [
     ("ListPlugins", "callers must find the plugins and their requests"),
     ("LogIn", "it is about the caller's own token"),
     ("ServiceList", "names of services; their instances need a right"),
+    (
+        "SyncProgram",
+        "it enters the caller with its own rights, and shows the peers that they reach",
+    ),
     ("WhoAmI", "it is about the caller's own token"),
 ];
 

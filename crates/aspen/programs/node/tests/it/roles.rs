@@ -95,6 +95,7 @@ fn each_request(sender: &mut Sender) {
     aspen_mesh_secret::each_request(sender);
     aspen_plugin_api::requests::each_request(sender);
     aspen_proxy::each_request(sender);
+    aspen_roster::each_request(sender);
     aspen_schedules::each_request(sender);
     aspen_secrets::each_request(sender);
     aspen_table::requests::each_request(sender);

@@ -8,9 +8,9 @@ numbers! {
     pub enum UserRole {
         /// Everything.
         Admin = 1 as "admin",
-        /// Changes keys, logs, daemons, jobs and repositories. Runs commands only through pipelines.
+        /// Changes keys, logs, daemons, jobs and repositories; publishes and calls. Runs commands only through pipelines.
         Developer = 2 as "developer",
-        /// Reads keys, logs and repositories.
+        /// Reads keys, logs, channels and repositories.
         Viewer = 3 as "viewer",
     }
 }
@@ -21,9 +21,9 @@ impl UserRole {
         let texts = match self {
             Self::Admin => "admin",
             Self::Developer => {
-                "full: log-full: daemon: job: repo-write: pipelines policy:developer"
+                "full: log-full: daemon: job: repo-write: pipelines publish: subscribe: serve: call: policy:developer"
             }
-            Self::Viewer => "read: log-read: repo-read: policy:viewer",
+            Self::Viewer => "read: log-read: repo-read: subscribe: policy:viewer",
         };
         texts.split(' ').map(|text| text.parse().expect("a test reads each role")).collect()
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use net_crypto::{Scope, TokenChain};
-use net_mesh_core::{OpenError, ResetReason};
+use net_mesh_core::{OpenError, ResetReason, Verb};
 use net_types::{ChannelHash, SessionId, StreamId};
 
 use super::{Marks, Publishing, SubscribeRequest};
@@ -139,6 +139,8 @@ impl Publishing {
         if !config.visibility.reaches(work.cx.subnet(), listener) {
             return Err(Reason::OutOfReach);
         }
+        let right = work.cx.check_right(entity, Verb::Subscribe, config.name.as_str());
+        right.map_err(|_| Reason::Unauthorized)?;
         let (access, claim) = (self.access(config), (entity, Scope::SUBSCRIBE, &config.name));
         let (now, chain) = (work.cx.now(), ask.chain.as_ref());
         let pass = work.guard.authorize(now, work.counts, &access, claim, chain)?;

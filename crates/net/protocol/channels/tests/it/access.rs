@@ -290,7 +290,7 @@ fn a_peer_sees_the_names_of_the_channels_that_it_may_subscribe_to() {
     });
     let mut names = |after| {
         let names = act(&mut net, P, |node, now| {
-            node.with(now, |channels, cx| channels.names(cx, node_id(2), after))
+            node.with(now, |channels, cx| channels.names(cx, entity(2), after))
         });
         names.iter().map(ToString::to_string).collect::<Vec<_>>()
     };

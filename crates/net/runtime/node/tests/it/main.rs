@@ -12,6 +12,7 @@ mod names;
 mod pair;
 mod protocols;
 mod relays;
+mod rights;
 mod services;
 mod soak;
 mod stop_signals;

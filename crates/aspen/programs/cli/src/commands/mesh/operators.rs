@@ -21,7 +21,7 @@ use net_crypto::{EntityKeypair, load_or_create};
 use net_host::MeshKey;
 use rand_core::{OsRng, RngCore};
 
-use super::{Audit, Globals, OfNode, Signed};
+use super::{AuditOptions, Globals, OfNode, Plain, Signed};
 use crate::commands::cluster::members::member;
 use crate::outcome::Failure;
 
@@ -99,7 +99,7 @@ pub(super) async fn operator(
     run_operator(&mesh, &command.signer()?, &command.shared.command, &printer).await
 }
 
-pub(super) async fn audit(client: &Client, command: Audit) -> Result<(), Failure> {
+pub(super) async fn audit(client: &Client, command: Plain<AuditOptions>) -> Result<(), Failure> {
     let (_access, mesh, printer) = open(client, &command.globals).await?;
     let seen = RefCell::new(BTreeSet::<(u64, u64, bool)>::new());
     let changes = async || {

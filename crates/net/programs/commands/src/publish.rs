@@ -1,19 +1,21 @@
 //! The commands `pub` and `sub`.
 
+mod args;
+
 use std::pin::pin;
 use std::time::Duration;
 
-use net_commands::input::{read_file, stdin_lines, text_or_base64, unreadable};
-use net_commands::{Mesh, output_closed, stop_signal};
 use net_node::{
-    ChannelConfig, Item, Published, Publisher, SubscribeError, SubscribeOptions, Subscription,
+    ChannelConfig, Item, Published, Publisher, RegisterError, SubscribeError, SubscribeOptions,
+    Subscription,
 };
 use net_types::limits::MAX_CHANNEL_EVENT_BYTES;
 use serde_json::json;
 
-use crate::args::{Publish, Subscribe};
-use crate::failure::{Exit, Failure};
-use crate::print::Printer;
+use crate::input::{read_file, stdin_lines, text_or_base64, unreadable};
+use crate::{Exit, Failure, Mesh, Printer, output_closed, stop_signal};
+
+pub use args::{Publish, Subscribe};
 
 /// Time to wait for acknowledgements after the last event, unless --timeout is given. A killed subscriber is
 /// detected after 15 s, and then another member of its group gets the events that it had not read.
@@ -34,16 +36,15 @@ async fn others_subscribed(publisher: &Publisher) {
     }
 }
 
-pub(crate) async fn publish(
-    mesh: &Mesh,
-    options: &Publish,
-    printer: &Printer,
-) -> Result<(), Failure> {
+/// `pub`. The node of `mesh` must hear what other nodes announce.
+pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Result<(), Failure> {
     let config = ChannelConfig::new(&options.channel).map_err(|e| Failure::usage(e.to_string()))?;
     let file = options.file.as_ref().map(|path| read_file(path, MAX_CHANNEL_EVENT_BYTES));
     let file = file.transpose()?;
-    let publisher =
-        mesh.node.publisher(config).map_err(|error| Failure::other(error.to_string()))?;
+    let publisher = mesh.node.publisher(config).map_err(|error| match error {
+        RegisterError::NoRight(_) => Failure::new(Exit::Denied, error.to_string()),
+        RegisterError::Taken(_) | RegisterError::TooMany => Failure::other(error.to_string()),
+    })?;
     let (mut count, mut last) = (0u64, Published::default());
     let mut send = async |event: &[u8]| {
         publisher.ready().await;
@@ -104,11 +105,8 @@ pub(crate) async fn publish(
     }
 }
 
-pub(crate) async fn subscribe(
-    mesh: &Mesh,
-    options: &Subscribe,
-    printer: &Printer,
-) -> Result<(), Failure> {
+/// `sub`.
+pub async fn subscribe(mesh: &Mesh, options: &Subscribe, printer: &Printer) -> Result<(), Failure> {
     let group = SubscribeOptions { group: options.group.clone(), ..SubscribeOptions::default() };
     let (mut stopped, closed) = (pin!(stop_signal()), output_closed());
     let received = async {
@@ -118,6 +116,7 @@ pub(crate) async fn subscribe(
         };
         let mut events = events.map_err(|error| match error {
             SubscribeError::Name(_) | SubscribeError::Group => Failure::usage(error.to_string()),
+            SubscribeError::NoRight(_) => Failure::new(Exit::Denied, error.to_string()),
             _ => Failure::other(error.to_string()),
         })?;
         let mut left = options.count;

@@ -1,0 +1,49 @@
+//! The commands of channels.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+/// `pub`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  net-mesh pub sensors/temperature 21.5 21.6
+  net-mesh pub notes -- --help              events that begin with a hyphen go after --
+  tail -f app.log | net-mesh pub logs/app   one event per line
+  net-mesh pub pictures --file door.jpg")]
+pub struct Publish {
+    /// Name of the channel, such as sensors/temperature
+    pub channel: String,
+    /// Events to publish [default: each line of stdin]
+    #[arg(allow_negative_numbers = true)]
+    pub events: Vec<OsString>,
+    /// Publish a file as one event, up to 1 MiB; "-" reads stdin
+    #[arg(long, conflicts_with = "events")]
+    pub file: Option<PathBuf>,
+    /// Time to wait for the first subscriber
+    #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
+    pub wait: Duration,
+}
+
+/// `sub`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  net-mesh sub sensors/temperature
+  net-mesh --json sub sensors/                  all channels below it, with channel and publisher
+  net-mesh --json sub /                         all channels of the mesh
+  net-mesh sub jobs --group workers             each event goes to one member of the group
+  net-mesh sub sensors/temperature -c 1         one event")]
+pub struct Subscribe {
+    /// Channel name, such as sensors/temperature; sensors/ for all channels below it, / for all channels
+    pub channel: String,
+    /// Join this queue group: each event goes to one member
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub group: String,
+    /// Exit after this number of events
+    #[arg(long, short = 'c', value_parser = clap::value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+}

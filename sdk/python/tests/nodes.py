@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 import unittest.mock
 
@@ -30,6 +31,15 @@ def new_mesh(test: unittest.TestCase) -> None:
     changed = unittest.mock.patch.dict(os.environ, NET_CONFIG_DIR=folder)
     changed.start()
     test.addCleanup(changed.stop)
+
+
+def until(look):
+    """Repeats something until it gives a result."""
+    end = time.monotonic() + PATIENCE
+    while not (found := look()):
+        assert time.monotonic() < end, "nothing happened"
+        time.sleep(0.05)
+    return found
 
 
 def program(name: str) -> str:

@@ -14,33 +14,35 @@ export interface CallOptions extends WaitOptions {
 export class Client {
   readonly #node: NativeObject;
   readonly #service: string;
+  readonly #where: string | undefined;
 
   /** @internal */
-  constructor(node: NativeObject, service: string) {
+  constructor(node: NativeObject, service: string, where: string | undefined) {
     this.#node = node;
     this.#service = service;
+    this.#where = where;
   }
 
   /** Calls a method, and returns its response. */
   async call<T = any>(method: string, request: unknown = null, options: CallOptions = {}): Promise<T> {
-    const values = [this.#service, method, toJson(request), seconds(options.timeoutMs)];
+    const values = [this.#service, method, toJson(request), seconds(options.timeoutMs), this.#where];
     return await run<T>(this.#node, "call", values, options);
   }
 
   /** Calls a method with many responses. */
   stream<T = any>(method: string, request: unknown = null, options?: WaitOptions): Stream<T> {
-    return stream<T>(this.#node, "call_stream", [this.#service, method, toJson(request)], options);
+    return stream<T>(this.#node, "call_stream", [this.#service, method, toJson(request), this.#where], options);
   }
 
   /** Calls a method with many requests and one response. */
   async upload<T = any>(method: string, options?: WaitOptions): Promise<Upload<T>> {
-    return new Upload<T>(await run(this.#node, "upload", [this.#service, method], options));
+    return new Upload<T>(await run(this.#node, "upload", [this.#service, method, this.#where], options));
   }
 
   /** Calls a method with many requests and many responses. */
   async duplex<T = any>(method: string, options?: WaitOptions): Promise<Duplex<T>> {
     const halves = await run<[NativeObject, NativeObject]>(
-      this.#node, "duplex", [this.#service, method], options,
+      this.#node, "duplex", [this.#service, method, this.#where], options,
     );
     return new Duplex<T>(...halves, options);
   }

@@ -52,7 +52,7 @@ export {
   type Priority,
   Task,
 } from "./records.js";
-export { type Call, type Handler, Service, takesStream } from "./serving.js";
+export { type Call, describe, type Handler, type MethodDescription, Service, takesStream } from "./serving.js";
 export { Stream } from "./stream.js";
 export { Tool, tool, type ToolDescription } from "./tools.js";
 export { Transaction } from "./transaction.js";

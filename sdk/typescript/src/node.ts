@@ -8,7 +8,7 @@ import { InvalidArgument } from "./errors.js";
 import { Log } from "./log.js";
 import { Memories, Tasks } from "./notes.js";
 import type { Event, Member, Offer } from "./records.js";
-import { type Handler, serveFunction, Service } from "./serving.js";
+import { descriptions, type Handler, serveFunction, Service } from "./serving.js";
 import { type Stream, stream } from "./stream.js";
 import { partsOf, type Tool } from "./tools.js";
 import { encode, type Path, pathOf, toJson, type WaitOptions } from "./values.js";
@@ -102,9 +102,9 @@ export class Node implements AsyncDisposable {
     return stream<Event>(this.#native, "subscribe", [channel], options);
   }
 
-  /** A client of a service. */
-  client(service: string): Client {
-    return new Client(this.#native, service);
+  /** A client of a service. With `where`, such as `gpu.memory_gb >= 40`, only such nodes answer. */
+  client(service: string, options: { where?: string } = {}): Client {
+    return new Client(this.#native, service, options.where);
   }
 
   /**
@@ -119,7 +119,8 @@ export class Node implements AsyncDisposable {
       throw new InvalidArgument("a service needs at least one method", { hint: "serve(service, { method })" });
     }
     const functions = served.map(([name, handler]) => [name, ...serveFunction(`${service}.${name}`, handler)]);
-    return new Service(now(this.#native, "serve", service, functions));
+    const described = Object.fromEntries(served.map(([name, handler]) => [name, descriptions.get(handler)]));
+    return new Service(now(this.#native, "serve", service, functions, toJson(described)));
   }
 
   /** Offers functions to the AI agents of the mesh. A node offers one set of tools. */

@@ -30,6 +30,25 @@ export function takesStream<T, R>(handler: (requests: AsyncIterable<T>, call: Ca
   return handler;
 }
 
+/** What a method announces. Calls are not checked against it. */
+export interface MethodDescription {
+  /** Such as `1.2.0`. */
+  version?: string;
+  /** The JSON schema of a request. */
+  request?: object;
+  /** The JSON schema of a response. */
+  response?: object;
+}
+
+/** @internal */
+export const descriptions = new WeakMap<Handler, MethodDescription>();
+
+/** Has a method announce its version and its JSON schemas. */
+export function describe<H extends Handler>(description: MethodDescription, handler: H): H {
+  descriptions.set(handler, description);
+  return handler;
+}
+
 /** The call for a function. Few functions need a signal. */
 class Context implements Call {
   #controller: AbortController | undefined;

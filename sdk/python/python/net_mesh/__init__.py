@@ -35,7 +35,7 @@ from ._aio import (
 from ._async_help import Lock
 from ._daemons import Daemon
 from ._job_functions import JobContext
-from ._serving import caller, takes_stream
+from ._serving import caller, describe, takes_stream
 from ._tools import Tool, tool
 from ._types import (
     Blob,
@@ -119,6 +119,7 @@ __all__ = [
     "Upload",
     "Worker",
     "caller",
+    "describe",
     "start",
     "takes_stream",
     "tool",

@@ -30,7 +30,7 @@ from ._aio_jobs import Job as Job, Jobs as Jobs
 from ._async_help import Lock, Opening, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
-from ._serving import handler_of
+from ._serving import description_of, handler_of
 from ._tools import Tool, tool_of
 from ._typed import check, convert
 from ._types import (
@@ -176,9 +176,9 @@ class Node:
         """Subscribes to a channel, or to all channels below a name that ends with a slash."""
         return Stream(self._native.call("subscribe", channel))
 
-    def client(self, service: str) -> Client:
-        """A client of a service."""
-        return Client(self._native, service)
+    def client(self, service: str, *, where: Optional[str] = None) -> Client:
+        """A client of a service. With ``where``, such as ``gpu.memory_gb >= 40``, only such nodes answer."""
+        return Client(self._native, service, where)
 
     def serve(self, service: str, /, **methods: Callable[..., Any]) -> Service:
         """Serves methods, each with a function of its request.
@@ -194,7 +194,8 @@ class Node:
             raise InvalidArgument("a service needs at least one method", "Write serve(service, method=function)")
         handlers = {name: handler_of(f"{service}.{name}", function) for name, function in methods.items()}
         served = [(name, handler.shape, serve(handler)) for name, handler in handlers.items()]
-        return Service(now(self._native.call("serve", service, served)))
+        described = {name: found for name, handler in handlers.items() if (found := description_of(handler))}
+        return Service(now(self._native.call("serve", service, served, to_json(described))))
 
     def serve_tools(self, *functions: Union[Tool, Callable[..., Any]]) -> Service:
         """Offers functions to the AI agents of the mesh. A node offers one set of tools.
@@ -305,8 +306,8 @@ def _reader(method: str, returns: Any) -> Optional[Callable[[Any], Any]]:
 class Client:
     """Calls the methods of a service, at any node that serves it. Requests and responses are JSON values."""
 
-    def __init__(self, node: _native.Object, service: str) -> None:
-        self._node, self._service = node, service
+    def __init__(self, node: _native.Object, service: str, where: Optional[str]) -> None:
+        self._node, self._service, self._where = node, service, where
 
     @overload
     async def call(self, method: str, request: Any = None, *, timeout: Optional[float] = None) -> Any: ...
@@ -324,7 +325,7 @@ class Client:
         Raises :class:`TimedOut` after ``timeout`` seconds, 30 unless you say otherwise.
         """
         read = _reader(method, returns)
-        response = await self._node.call("call", self._service, method, to_json(request), timeout)
+        response = await self._node.call("call", self._service, method, to_json(request), timeout, self._where)
         return response if read is None else read(response)
 
     @overload
@@ -336,11 +337,11 @@ class Client:
     def stream(self, method: str, request: Any = None, *, returns: Any = Any) -> Stream[Any]:
         """Calls a method with many responses, each of the type ``returns`` if you name one."""
         read = _reader(method, returns)
-        return Stream(self._node.call("call_stream", self._service, method, to_json(request)), read=read)
+        return Stream(self._node.call("call_stream", self._service, method, to_json(request), self._where), read=read)
 
     async def upload(self, method: str) -> Upload:
         """Calls a method with many requests and one response."""
-        return Upload(await self._node.call("upload", self._service, method))
+        return Upload(await self._node.call("upload", self._service, method, self._where))
 
     @overload
     async def duplex(self, method: str) -> Duplex[Any]: ...
@@ -350,7 +351,7 @@ class Client:
 
     async def duplex(self, method: str, *, returns: Any = Any) -> Duplex[Any]:
         """Calls a method with many requests and many responses, each of the type ``returns`` if you name one."""
-        sender, responses = await self._node.call("duplex", self._service, method)
+        sender, responses = await self._node.call("duplex", self._service, method, self._where)
         return Duplex(sender, responses, read=_reader(method, returns))
 
 

@@ -7,10 +7,11 @@ import inspect
 import logging
 import types
 import typing
-from typing import Any, Callable, NamedTuple, TypeVar
+from typing import Any, Callable, Dict, NamedTuple, Optional, TypeVar
 
 from . import _native
 from ._json import to_json
+from ._tools import schema_of
 from ._typed import check, convert
 from ._types import Closed, Error, InvalidArgument
 
@@ -26,6 +27,38 @@ def takes_stream(function: _Function) -> _Function:
     """Has a function get an iterator of many requests, instead of one request."""
     function.__takes_stream__ = True  # type: ignore[attr-defined]
     return function
+
+
+def describe(
+    *,
+    version: Optional[str] = None,
+    request: Optional[Dict[str, Any]] = None,
+    response: Optional[Dict[str, Any]] = None,
+) -> Callable[[_Function], _Function]:
+    """Has a method announce its version and its JSON schemas. A missing schema follows from the type hints."""
+
+    def mark(function: _Function) -> _Function:
+        function.__described__ = (version, request, response)  # type: ignore[attr-defined]
+        return function
+
+    return mark
+
+
+def description_of(handler: Handler) -> Optional[Dict[str, Any]]:
+    """What a function with :func:`describe` announces."""
+    if not hasattr(handler.function, "__described__"):
+        return None
+    version, request, response = handler.function.__described__
+
+    def schema(hint: Any) -> Any:
+        return hint.model_json_schema() if hasattr(hint, "model_json_schema") else schema_of(hint)
+
+    if request is None:
+        request = schema(handler.hint)
+    if response is None:
+        hint = typing.get_type_hints(handler.function).get("return", Any)
+        response = schema((*typing.get_args(hint), Any)[0] if handler.shape in ("server_stream", "duplex") else hint)
+    return {"version": version, "request": request, "response": response}
 
 
 class Handler(NamedTuple):

@@ -94,7 +94,7 @@ def schema_of_arguments(function: Callable[..., Any]) -> Dict[str, Any]:
             raise InvalidArgument(
                 f"the argument {name} of {function.__name__} has no type", f"Write {name}: str, or the like"
             )
-        properties[name] = _schema(hints[name])
+        properties[name] = schema_of(hints[name])
         if parameter.default is parameter.empty:
             required.append(name)
         else:
@@ -103,7 +103,7 @@ def schema_of_arguments(function: Callable[..., Any]) -> Dict[str, Any]:
     return {**schema, "required": required} if required else schema
 
 
-def _schema(hint: Any) -> Dict[str, Any]:
+def schema_of(hint: Any) -> Dict[str, Any]:
     origin, parts = typing.get_origin(hint), typing.get_args(hint)
     if hint in _SIMPLE:
         return {"type": _SIMPLE[hint]}
@@ -114,12 +114,12 @@ def _schema(hint: Any) -> Dict[str, Any]:
     if isinstance(hint, type) and issubclass(hint, enum.Enum):
         return {"enum": [item.value for item in hint]}
     if origin in (list, tuple, set) or hint in (list, tuple, set):
-        return {"type": "array", "items": _schema(parts[0]) if parts else {}}
+        return {"type": "array", "items": schema_of(parts[0]) if parts else {}}
     if origin is dict or hint is dict:
-        return {"type": "object", "additionalProperties": _schema(parts[1]) if parts else {}}
+        return {"type": "object", "additionalProperties": schema_of(parts[1]) if parts else {}}
     if origin is Union or type(hint).__name__ == "UnionType":
-        return {"anyOf": [_schema(part) for part in parts]}
+        return {"anyOf": [schema_of(part) for part in parts]}
     fields = typing.get_type_hints(hint) if dataclasses.is_dataclass(hint) or hasattr(hint, "__total__") else None
     if fields is None:
-        raise InvalidArgument(f"{hint} has no JSON Schema", "Pass input_schema to tool()")
-    return {"type": "object", "properties": {name: _schema(part) for name, part in fields.items()}}
+        raise InvalidArgument(f"{hint} has no JSON Schema", "Pass a schema to tool() or describe()")
+    return {"type": "object", "properties": {name: schema_of(part) for name, part in fields.items()}}

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Work", "job worker hook daemon plugin plugin-keys"),
     ("Code", "repo patch issue ci"),
     ("Secrets", "secret transit pki run"),
-    ("Network", "pub sub rpc programs service dns proxy"),
+    ("Network", "pub sub rpc reserve reservations programs service dns proxy"),
     ("Operation", "cluster top deck backup admin ice operator completions"),
 ];
 

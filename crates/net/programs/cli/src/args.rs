@@ -20,6 +20,7 @@ use net_commands::ice::IceCommand;
 use net_commands::input::{parse_bytes, parse_time};
 use net_commands::operators::OperatorCommand;
 use net_commands::publish::{Publish, Subscribe};
+use net_commands::reserve::Reserve;
 use net_commands::rpc::RpcCommand;
 use net_console::Shell;
 use net_node::SubnetPath;
@@ -234,6 +235,11 @@ Examples:
         #[command(subcommand)]
         command: RpcCommand,
     },
+    /// Wait for your turn with a resource, such as a GPU, and run a command
+    Reserve(Reserve),
+    /// List who holds each resource, and who waits for it
+    #[command(after_help = "Example:\n  net-mesh reservations")]
+    Reservations,
     /// Show and manage summaries of subnets; --node must be an aggregator
     Aggregator {
         #[command(subcommand)]

@@ -32,8 +32,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 use net_commands::blobs::transfer;
-use net_commands::rpc::RpcCommand;
-use net_commands::{admin, audit, daemons, deck, ice, operators, publish, rpc};
+use net_commands::rpc::{RpcCommand, Search};
+use net_commands::{admin, audit, daemons, deck, ice, operators, publish, reserve, rpc};
 use net_console::{Shell, completions, write_man_pages};
 use net_health::Names;
 use net_host::questions::Query;
@@ -133,6 +133,10 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
                     | Command::Ping(_)
                     | Command::Bench(_)
                     | Command::Rpc { command: RpcCommand::Call(_) | RpcCommand::Stream(_) }
+                    | Command::Rpc { command: RpcCommand::Show(_) }
+                    | Command::Rpc { command: RpcCommand::Ls(Search { field: Some(_), .. }) }
+                    | Command::Reserve(_)
+                    | Command::Reservations
                     | Command::Mcp(_)
                     | Command::Tool { .. }
                     | Command::Typegen { .. }
@@ -203,6 +207,8 @@ async fn ask(
         }
         Command::Cap { command } => caps::run(paths, mesh, command, printer).await,
         Command::Rpc { command } => rpc::run(mesh, command, printer).await,
+        Command::Reserve(options) => reserve::reserve(mesh, options, printer).await,
+        Command::Reservations => reserve::reservations(mesh, printer).await,
         Command::Aggregator { command } => aggregator::run(mesh, command, printer).await,
         Command::Tool { command } => tools::run(paths, mesh, command, printer).await,
         Command::Typegen { command } => tools::run_typegen(mesh, command, printer).await,

@@ -3,80 +3,116 @@
 //! Requests and responses are JSON, which every typed service understands.
 
 mod args;
+mod methods;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::select_ok;
-use net_node::{Client, RpcError, Status, Verb};
-use serde_json::{Value, json};
+use futures_util::{FutureExt, TryFutureExt};
+use net_node::{Client, NO_MATCH, NodeId, RpcError, Status, Verb, parse_condition};
+use serde_json::Value;
 
 use crate::input::text_of;
-use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal, stop_signal};
+use crate::{Exit, Failure, Mesh, Printer, aborted_by_signal, stop_signal};
 
-pub use args::{Call, RpcCommand};
-
-const COLUMNS: &[Column] = &[("SERVICE", "service"), ("NODES", "nodes"), ("CALLERS", "callers")];
+pub use args::{Call, Filter, RpcCommand, Search, Target};
 
 /// Nodes of a service that are tried at once.
 const TRIED_NODES: usize = 8;
-
-/// Services by name, with the rows of the nodes that answer them.
-fn services(rows: &[Value]) -> BTreeMap<&str, Vec<&Value>> {
-    let mut services: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
-    for row in rows {
-        let tags = row["tags"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        // Nodes offer some services to each other alone.
-        let names = tags.filter_map(|tag| tag.strip_prefix("nrpc:"));
-        for service in names.filter(|name| !name.starts_with("net.")) {
-            services.entry(service).or_default().push(row);
-        }
-    }
-    services
-}
-
-fn ls(rows: &[Value], printer: &Printer) -> Result<(), Failure> {
-    let row = |(service, rows): (&str, Vec<&Value>)| {
-        let are_open = rows.iter().all(|row| row["callers"][service].is_null());
-        let nodes: Vec<&Value> = rows.iter().map(|row| &row["node"]).collect();
-        json!({ "service": service, "nodes": nodes, "callers": if are_open { "all" } else { "some" } })
-    };
-    printer.table(&services(rows).into_iter().map(row).collect(), COLUMNS)
-}
 
 /// Whether the node of a row of offers takes work now.
 pub fn takes_calls(row: &Value) -> bool {
     row["state"] == "available" || row["state"] == "busy"
 }
 
-/// A client of the service at a node that answers it, and the method.
-async fn client<'a>(mesh: &Mesh, options: &'a Call) -> Result<(Client, &'a str), Failure> {
-    let Some((service, method)) = options.method.rsplit_once('.') else {
-        let message = format!("invalid method {:?}: expected SERVICE.METHOD", options.method);
-        return Err(Failure::usage(message));
-    };
-    let right = mesh.node.check_right(Verb::Call, &options.method);
-    right.map_err(|lack| Failure::new(Exit::Denied, lack.to_string()))?;
-    let peer = match &options.on {
-        Some(node) => mesh.reach(node, None).await?,
-        None => {
-            let rows = mesh.offers(None).await?;
-            let mut found = services(&rows);
-            let answering = [options.method.as_str(), service].iter().find_map(|s| found.remove(s));
-            let nodes = answering.iter().flatten().filter(|row| takes_calls(row));
-            let nodes: Vec<&str> = nodes.filter_map(|row| row["node"].as_str()).collect();
-            if nodes.is_empty() {
-                let message =
-                    format!("no node serves {service}. List the services with `net-mesh rpc ls`");
-                return Err(Failure::new(Exit::NotFound, message));
-            }
-            // Some may be gone without a word.
-            let reached = nodes.iter().take(TRIED_NODES).map(|node| mesh.reach(node, None).boxed());
-            select_ok(reached).await?.0
+fn not_served(name: &str, condition: Option<&str>) -> Failure {
+    let with = condition.map(|condition| format!(" with {condition}")).unwrap_or_default();
+    let message = format!("no node{with} serves {name}. List the services with `net-mesh rpc ls`");
+    Failure::new(Exit::NotFound, message)
+}
+
+fn service_of(method: &str) -> Option<&str> {
+    method.rsplit_once('.').map(|(service, _)| service)
+}
+
+/// The method that a name means, if this node may call it: itself, or the only method of this service.
+async fn whole_name(mesh: &Mesh, name: &str) -> Result<String, Failure> {
+    let rows = mesh.offers(None).await?;
+    let all: BTreeSet<&str> = rows.iter().flat_map(methods::names).collect();
+    let may_call = |name: &str| mesh.node.check_right(Verb::Call, name);
+    let is_meant =
+        |it: &&str| !all.contains(name) && service_of(it) == Some(name) && may_call(it).is_ok();
+    let meant: Vec<&str> = all.iter().copied().filter(is_meant).collect();
+    match meant[..] {
+        [] if may_call(&format!("{name}.")).is_ok() => Ok(name.to_owned()),
+        [] => may_call(name)
+            .map(|()| name.to_owned())
+            .map_err(|lack| Failure::new(Exit::Denied, lack.to_string())),
+        [only] => Ok(only.to_owned()),
+        _ => Err(Failure::usage(format!(
+            "{name} has several methods. Name one: {}",
+            meant.join(", ")
+        ))),
+    }
+}
+
+/// Asks the node that is reached first, and the next one if that does not meet the condition.
+async fn at_any<T, F: Future<Output = Result<T, RpcError>>>(
+    mesh: &Mesh,
+    name: &str,
+    mut nodes: Vec<&str>,
+    ask: impl Fn(NodeId) -> F,
+) -> Result<T, Failure> {
+    let mut failure = not_served(name, None);
+    while !nodes.is_empty() {
+        // Some may be gone without a word.
+        let tried = nodes.iter().take(TRIED_NODES).enumerate();
+        let reached =
+            tried.map(|(at, node)| mesh.reach(node, None).map_ok(move |peer| (at, peer)).boxed());
+        let (at, peer) = select_ok(reached).await?.0;
+        nodes.remove(at);
+        match ask(peer).await {
+            Err(error) if is_no_match(&error) => failure = failed(name, error),
+            answer => return answer.map_err(|error| failed(name, error)),
         }
+    }
+    Err(failure)
+}
+
+fn is_no_match(error: &RpcError) -> bool {
+    matches!(error, RpcError::ServerError { status: Status::NOT_FOUND, kind, .. } if kind == NO_MATCH)
+}
+
+/// Has `ask` call a node of the target. Its client has the whole name of the method as its service.
+async fn at_target<T, F: Future<Output = Result<T, RpcError>>>(
+    mesh: &Mesh,
+    target: &Target,
+    ask: impl Fn(Client) -> F,
+) -> Result<T, Failure> {
+    let name = whole_name(mesh, &target.method).await?;
+    let parts =
+        target.filter.only.clone().into_iter().chain(target.filter.version_condition(&name));
+    let parts: Result<Vec<_>, _> = parts.map(|text| parse_condition(&text)).collect();
+    let condition = parts.map_err(Failure::usage)?.into_iter().reduce(|all, part| all.and(part));
+    let text = condition.as_ref().map(ToString::to_string);
+    let client = mesh.node.client(&name).json().deadline(mesh.timeout);
+    let client = condition.into_iter().fold(client, Client::only);
+    let ask = |peer| ask(client.clone().at(peer));
+    if let Some(node) = &target.on {
+        return at_any(mesh, &name, vec![node], ask).await;
+    }
+    let rows = mesh.offers(text.as_deref()).await?;
+    let serves = |row: &&Value| {
+        takes_calls(row)
+            && methods::names(row).any(|it| it == name || Some(it) == service_of(&name))
     };
-    Ok((mesh.node.client(service).at(peer).json().deadline(mesh.timeout), method))
+    let nodes: Vec<&str> =
+        rows.iter().filter(serves).filter_map(|row| row["node"].as_str()).collect();
+    if nodes.is_empty() {
+        return Err(not_served(&name, text.as_deref()));
+    }
+    at_any(mesh, &name, nodes, ask).await
 }
 
 /// The request: JSON, or a text that does not begin like any.
@@ -90,7 +126,7 @@ fn request(options: &Call) -> Result<Value, Failure> {
     }
 }
 
-fn failed(options: &Call, error: RpcError) -> Failure {
+fn failed(method: &str, error: RpcError) -> Failure {
     let RpcError::ServerError { status, kind, detail, .. } = &error else { return error.into() };
     let exit = match *status {
         Status::NOT_FOUND => Exit::NotFound,
@@ -99,7 +135,7 @@ fn failed(options: &Call, error: RpcError) -> Failure {
         Status::TYPED_BAD_REQUEST => Exit::Usage,
         _ => Exit::Failed,
     };
-    Failure::new(exit, format!("{}: {detail} ({kind})", options.method))
+    Failure::new(exit, format!("{method}: {detail} ({kind})"))
 }
 
 fn print(printer: &Printer, value: &Value) -> Result<bool, Failure> {
@@ -109,30 +145,31 @@ fn print(printer: &Printer, value: &Value) -> Result<bool, Failure> {
 
 async fn call(
     mesh: &Mesh,
-    options: &Call,
-    request: Value,
+    target: &Target,
+    request: &Value,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (client, method) = client(mesh, options).await?;
-    let response = client.call::<Value, Value>(method, &request).await;
-    print(printer, &response.map_err(|error| failed(options, error))?).map(drop)
+    let ask = |client: Client| async move { client.call::<Value, Value>("", request).await };
+    print(printer, &at_target(mesh, target, ask).await?).map(drop)
 }
 
 async fn stream(
     mesh: &Mesh,
-    options: &Call,
-    request: Value,
+    target: &Target,
+    request: &Value,
     printer: &Printer,
 ) -> Result<(), Failure> {
-    let (client, method) = client(mesh, options).await?;
-    // It lasts as long as the service has something to say.
-    let client = client.deadline(Duration::MAX);
-    let responses = client.server_stream::<Value, Value>(method, &request).await;
-    let mut responses = responses.map_err(|error| failed(options, error))?;
-    while let Some(response) = responses.next().await {
-        if !print(printer, &response.map_err(|error| failed(options, error))?)? {
-            break;
-        }
+    let open = |client: Client| async move {
+        // It lasts as long as the service has something to say.
+        let client = client.deadline(Duration::MAX);
+        let mut responses = client.server_stream::<Value, Value>("", request).await?;
+        Ok((responses.next().await.transpose()?, responses))
+    };
+    let (mut next, mut responses) = at_target(mesh, target, open).await?;
+    while let Some(response) = next
+        && print(printer, &response)?
+    {
+        next = responses.next().await.transpose().map_err(|error| failed(&target.method, error))?;
     }
     Ok(())
 }
@@ -140,19 +177,20 @@ async fn stream(
 /// Runs a command about services.
 pub async fn run(mesh: &Mesh, command: &RpcCommand, printer: &Printer) -> Result<(), Failure> {
     match command {
-        RpcCommand::Ls => ls(&mesh.offers(None).await?, printer),
+        RpcCommand::Ls(search) => methods::ls(mesh, search, printer).await,
+        RpcCommand::Show(target) => methods::show(mesh, target, printer).await,
         // The standard input is read before Ctrl-C is listened for, which would not end the wait for it.
         RpcCommand::Call(options) => {
             let request = request(options)?;
             tokio::select! {
-                ended = call(mesh, options, request, printer) => ended,
+                ended = call(mesh, &options.target, &request, printer) => ended,
                 stopped = aborted_by_signal() => stopped,
             }
         }
         RpcCommand::Stream(options) => {
             let request = request(options)?;
             tokio::select! {
-                ended = stream(mesh, options, request, printer) => ended,
+                ended = stream(mesh, &options.target, &request, printer) => ended,
                 stopped = stop_signal() => stopped,
             }
         }

@@ -10,9 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net_node::caps::{Predicate, SERVICE};
 use net_node::{
     AnyOptions, CallOptions, Callers, Codec, EntityId, HandlerFuture, MeshNode, RpcContext,
-    RpcFailure, ServeHandle, ServiceName, Status, Verb,
+    RpcFailure, ServeHandle, ServiceName, Status, Verb, parse_condition,
 };
 use net_types::limits::DEFAULT_CALL_DEADLINE;
 use net_types::lock;
@@ -31,6 +32,7 @@ pub struct Client {
     node: Node,
     service: String,
     timeout: Duration,
+    only: Option<Arc<Predicate>>,
 }
 
 /// A call, as its handler gets it.
@@ -50,7 +52,7 @@ pub type Handler = Arc<dyn Fn(Incoming) -> HandlerResult + Send + Sync>;
 
 /// Serves a method until it is dropped. Calls under way then finish.
 #[must_use = "the method is served until this is dropped"]
-pub struct Served(#[expect(dead_code, reason = "it serves until it is dropped")] ServeHandle);
+pub struct Served(pub(crate) ServeHandle);
 
 fn name_of(service: &str, method: &str) -> Result<ServiceName, Error> {
     ServiceName::new(&format!("{service}.{method}"))
@@ -64,6 +66,13 @@ impl Client {
         Self { timeout, ..self }
     }
 
+    /// Calls only nodes that meet a condition, such as `gpu.memory_gb >= 40`.
+    pub fn only(self, condition: &str) -> Result<Self, Error> {
+        let only = parse_condition(condition)
+            .map_err(|why| Error::new(ErrorKind::InvalidArgument, why))?;
+        Ok(Self { only: Some(Arc::new(only)), ..self })
+    }
+
     pub(crate) fn service(&self) -> &str {
         &self.service
     }
@@ -72,7 +81,8 @@ impl Client {
     pub(crate) async fn streaming(&self, method: &str) -> Result<net_node::Client, Error> {
         let (mesh, name) = (self.node.mesh()?, name_of(&self.service, method)?);
         self.find(mesh, &name, Instant::now() + self.timeout).await?;
-        Ok(mesh.client(&self.service).json())
+        let options = AnyOptions { only: self.only.clone(), ..AnyOptions::default() };
+        Ok(mesh.client(&self.service).json().with(options))
     }
 
     /// Calls a method. Request and response are JSON text.
@@ -82,7 +92,7 @@ impl Client {
         self.find(mesh, &name, end).await?;
         let deadline = end.saturating_duration_since(Instant::now());
         let call = CallOptions { deadline, codec: Codec::Json, ..CallOptions::default() };
-        let options = AnyOptions { call, ..AnyOptions::default() };
+        let options = AnyOptions { call, only: self.only.clone(), ..AnyOptions::default() };
         let reply = mesh.call_any(&name, request, &options).await;
         reply.map(|reply| reply.body).map_err(|error| Error::of_call(name.as_str(), error))
     }
@@ -91,9 +101,20 @@ impl Client {
     async fn find(&self, mesh: &MeshNode, name: &ServiceName, end: Instant) -> Result<(), Error> {
         let right = mesh.check_right(Verb::Call, name.as_str());
         right.map_err(|lack| Error::new(ErrorKind::Denied, lack.to_string()))?;
-        let is_served = |_: &MeshNode| (!mesh.providers(name.as_str()).is_empty()).then_some(());
+        let is_served = |_: &MeshNode| {
+            let serves = |(_, known): &(_, net_node::Known)| {
+                known
+                    .offer
+                    .capabilities
+                    .values(SERVICE)
+                    .any(|it| it == name.as_str() || it == self.service)
+            };
+            let is_met = self.only.as_ref().is_none_or(|only| mesh.find(only).iter().any(serves));
+            (is_met && !mesh.providers(name.as_str()).is_empty()).then_some(())
+        };
         self.node.heard(end, is_served).await?.ok_or_else(|| {
-            Error::new(ErrorKind::NotFound, format!("no node serves {}", name.as_str()))
+            let with = self.only.as_ref().map(|only| format!(" with {only}")).unwrap_or_default();
+            Error::new(ErrorKind::NotFound, format!("no node{with} serves {}", name.as_str()))
                 .with_hint("Start the program that serves it, or check the name")
         })
     }
@@ -155,11 +176,17 @@ impl Node {
 
     /// A client of a service, such as `greeter` with its method `hello`.
     pub fn client(&self, service: &str) -> Client {
-        Client { node: self.clone(), service: service.to_owned(), timeout: DEFAULT_CALL_DEADLINE }
+        Client {
+            node: self.clone(),
+            service: service.to_owned(),
+            timeout: DEFAULT_CALL_DEADLINE,
+            only: None,
+        }
     }
 
     /// Answers the calls of a method of a service, from all nodes of the mesh.
     pub fn serve(&self, service: &str, method: &str, handler: Handler) -> Result<Served, Error> {
+        self.announce_hardware()?;
         self.serve_at_once(
             service,
             method,

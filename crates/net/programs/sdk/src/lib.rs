@@ -14,6 +14,7 @@ mod calls;
 mod daemons;
 mod error;
 mod events;
+mod hardware;
 mod items;
 pub mod limits;
 mod logs;

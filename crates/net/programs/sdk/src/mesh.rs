@@ -92,7 +92,10 @@ impl Node {
     /// Tells the mesh what this program can do, in place of what it said before.
     pub fn announce(&self, tags: &[String]) -> Result<(), Error> {
         let set = tags.iter().fold(CapabilitySet::builder(), |set, tag| set.tag(tag));
-        Ok(self.mesh()?.declare(PART, set.build().map_err(invalid)?)?)
+        let set = set.build().map_err(invalid)?;
+        self.mesh()?.declare(PART, set.clone())?;
+        self.hardware().replace(&set);
+        Ok(())
     }
 
     /// The nodes that a question matches, such as `hardware.gpu and region=eu`; all without one.

@@ -25,6 +25,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::events::Channel;
+use crate::hardware::Hardware;
 use crate::neighbours::Neighbours;
 use crate::{Error, ErrorKind};
 
@@ -143,6 +144,9 @@ struct Inner {
     neighbours: Mutex<Option<JoinHandle<()>>>,
     channels: Mutex<BTreeMap<String, Arc<Channel>>>,
     kept: Mutex<Kept>,
+    hardware: Mutex<Hardware>,
+    /// The node of a cluster has none.
+    machine: OnceLock<Machine>,
     stored: Option<Host>,
     /// Only a restricted node has it.
     refusal: Option<Refusal>,
@@ -214,6 +218,7 @@ impl Node {
             None => None,
         };
         let node = Self::new(&mesh, stored, claim, None);
+        node.inner.machine.get_or_init(|| machine.clone());
         let (followed, secrets) = (mesh.clone(), machine.clone());
         tokio::spawn(async move {
             secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
@@ -246,6 +251,8 @@ impl Node {
                 neighbours: Mutex::default(),
                 channels: Mutex::default(),
                 kept: Mutex::default(),
+                hardware: Mutex::default(),
+                machine: OnceLock::new(),
                 stored,
                 refusal,
                 logs,
@@ -327,6 +334,19 @@ impl Node {
         task
     }
 
+    pub(crate) fn hardware(&self) -> Guard<'_, Hardware> {
+        lock(&self.inner.hardware)
+    }
+
+    /// The configuration that the node was started with, or else the default one.
+    pub(crate) fn machine(&self) -> Result<Machine, MachineError> {
+        self.inner
+            .machine
+            .get()
+            .cloned()
+            .map_or_else(|| Machine::find(None, None, Profile::default()), Ok)
+    }
+
     pub(crate) fn kept(&self) -> Guard<'_, Kept> {
         lock(&self.inner.kept)
     }
@@ -376,6 +396,7 @@ impl Node {
             // Programs that look for a node from now on do not find this one.
             let _ = neighbours.await;
         }
+        *self.hardware() = Hardware::default();
         let kept = std::mem::take(&mut *self.kept());
         join_all(kept.work.into_values().map(Task::end)).await;
         if let Some(stored) = &self.inner.stored {

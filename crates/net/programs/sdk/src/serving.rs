@@ -5,12 +5,13 @@
 //!
 //! Invariant: methods are served until they are closed or their node is, whatever the language forgets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use net_node::caps::CapabilitySet;
-use net_node::{CallContext, Callers, RpcFailure, RpcSender, RpcStream};
+use net_node::{CallContext, Description, RpcFailure, RpcSender, RpcStream};
 use serde_json::Value as Tree;
 
 use crate::calls::failure_of;
@@ -78,12 +79,15 @@ impl Node {
         &self,
         service: &str,
         (method, shape, function): (String, String, Arc<dyn Function>),
+        description: Option<Description>,
     ) -> Result<Box<dyn Send>, Error> {
         if shape == "unary" {
-            return Ok(Box::new(self.serve_at_once(service, &method, unary(function))?));
+            let served = self.serve_at_once(service, &method, unary(function))?;
+            description.iter().try_for_each(|it| served.0.describe(it))?;
+            return Ok(Box::new(served));
         }
         let (name, new) = (format!("{service}.{method}"), self.mesh()?.service(service));
-        let new = new.callers(Callers::ALL);
+        let new = description.into_iter().fold(new, |new, it| new.describe(&method, it));
         let new = match &shape[..] {
             "server_stream" => new.server_stream(
                 &method,
@@ -136,12 +140,17 @@ impl Node {
         &self,
         service: &str,
         methods: Vec<(String, String, Arc<dyn Function>)>,
+        mut descriptions: BTreeMap<String, Description>,
     ) -> Result<Arc<Serving>, Error> {
         // The mesh hears of all methods at once: a caller that knows one of them may call the others.
         let mesh = self.mesh()?;
         mesh.wait_for(SERVICES);
-        let served = methods.into_iter().map(|method| self.serve_one(service, method));
+        let served = methods.into_iter().map(|method| {
+            let description = descriptions.remove(&method.0);
+            self.serve_one(service, method, description)
+        });
         let served = served.collect::<Result<Vec<_>, Error>>();
+        let served = served.and_then(|served| self.announce_hardware().map(|()| served));
         let declared = mesh.declare(SERVICES, CapabilitySet::default());
         declared.map_err(|error| Error::new(ErrorKind::InvalidArgument, error.to_string()))?;
         let served = served?;

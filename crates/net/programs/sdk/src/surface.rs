@@ -12,7 +12,7 @@ use crate::logs::{OpenLog, OpenMemories, OpenTasks};
 use crate::serving::Serving;
 use crate::streaming::{Sender, Uploading};
 use crate::{
-    Blob, Class, Client, Event, Function, InputEvent, Items, Json, Listed, LogEvent, Member,
+    Blob, Class, Client, Error, Event, Function, InputEvent, Items, Json, Listed, LogEvent, Member,
     Memory, Node, Offer, Record, Subscription, Task, Value, operations, record,
 };
 
@@ -33,9 +33,8 @@ fn events(events: Subscription) -> Arc<Items> {
 }
 
 impl Node {
-    fn client_for(&self, service: &str, timeout: Option<Duration>) -> Client {
-        let client = self.client(service);
-        timeout.map_or_else(|| client.clone(), |timeout| client.clone().with_timeout(timeout))
+    fn client_for(&self, service: &str, only: Option<String>) -> Result<Client, Error> {
+        only.iter().try_fold(self.client(service), |client, only| client.only(only))
     }
 }
 
@@ -52,20 +51,33 @@ operations! {
         };
         subscribe(channel: String) => node.subscribe(&channel).await.map(events);
 
-        call(service: String, method: String, request: Json, timeout: Option<Duration>) => {
-            let client = node.client_for(&service, timeout);
+        call(
+            service: String,
+            method: String,
+            request: Json,
+            timeout: Option<Duration>,
+            only: Option<String>,
+        ) => {
+            let client = timeout.into_iter().fold(node.client_for(&service, only)?, Client::with_timeout);
             client.call(&method, request.0).await.map(Json)
         };
-        call_stream(service: String, method: String, request: Json) => {
-            node.client(&service).stream(&method, &request).await
+        call_stream(service: String, method: String, request: Json, only: Option<String>) => {
+            node.client_for(&service, only)?.stream(&method, &request).await
         };
-        upload(service: String, method: String) => node.client(&service).upload(&method).await;
-        duplex(service: String, method: String) => {
-            let (requests, responses) = node.client(&service).duplex(&method).await?;
+        upload(service: String, method: String, only: Option<String>) => {
+            node.client_for(&service, only)?.upload(&method).await
+        };
+        duplex(service: String, method: String, only: Option<String>) => {
+            let (requests, responses) = node.client_for(&service, only)?.duplex(&method).await?;
             Ok(vec![Value::from(requests), responses.into()])
         };
-        serve(service: String, methods: Vec<(String, String, Arc<dyn Function>)>) => {
-            node.serve_all(&service, methods)
+        serve(
+            service: String,
+            methods: Vec<(String, String, Arc<dyn Function>)>,
+            descriptions: Option<Json>,
+        ) => {
+            let descriptions = descriptions.map(|json| json.parse()).transpose()?;
+            node.serve_all(&service, methods, descriptions.unwrap_or_default())
         };
 
         serve_tools(tools: Vec<(Json, Arc<dyn Function>)>) => node.serve_tools(tools);

@@ -100,8 +100,14 @@ pub(crate) fn find(key: &str) -> Option<&'static Entry> {
     entry(&key).or_else(named)
 }
 
-/// The key with its axis, if the schema has it there.
+/// The key with its axis, if the schema has it there. The `memory_gb` of a GPU is its `vram_gb`.
 pub(crate) fn full(key: &str) -> Cow<'_, str> {
+    if let Some(device) = key.strip_suffix(".memory_gb") {
+        let of_gpu = full(&format!("{device}.vram_gb")).into_owned();
+        if find(&of_gpu).is_some_and(|entry| entry.field == "vram_gb") {
+            return Cow::Owned(of_gpu);
+        }
+    }
     let with_axis = |axis: Axis| format!("{}.{key}", axis.name());
     let mut known = [Axis::Hardware, Axis::Software].map(with_axis).into_iter();
     known.find(|key| find(key).is_some()).map_or(Cow::Borrowed(key), Cow::Owned)

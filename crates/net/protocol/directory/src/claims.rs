@@ -42,6 +42,15 @@ impl Claims {
         numbers.max().map_or(0, |last| last.saturating_add(1))
     }
 
+    pub(crate) fn lines(&self) -> BTreeMap<String, Vec<NodeId>> {
+        let line = |(resource, claims): (&String, &BTreeMap<NodeId, u64>)| {
+            let mut nodes: Vec<NodeId> = claims.keys().copied().collect();
+            nodes.sort_by_cached_key(|node| (claims[node], lot(resource, claims[node], *node)));
+            (resource.clone(), nodes)
+        };
+        self.0.iter().map(line).collect()
+    }
+
     pub(crate) fn holder(&self, resource: &str) -> Option<NodeId> {
         let claims = self.0.get(resource)?;
         let least = *claims.values().min()?;
@@ -65,6 +74,7 @@ mod tests {
             claims.add(NodeId(4), &resource, 8);
             assert_eq!(claims.next_number(&resource), 9);
             let holder = claims.holder(&resource).unwrap();
+            assert_eq!(claims.lines()[&resource][0], holder);
             held[holder.0 as usize - 1] += 1;
             (1..=3).for_each(|id| claims.remove(NodeId(id), &resource));
             assert_eq!(claims.holder(&resource), Some(NodeId(4)));

@@ -45,6 +45,7 @@ pub struct DirectoryCounts {
 #[derive(Default)]
 pub struct Directory {
     own: Own,
+    own_capabilities: Arc<CapabilitySet>,
     /// What this node announces next, and when.
     next: Option<(Instant, Bytes)>,
     /// The part that it waits for before it says anything, and until when.
@@ -63,6 +64,11 @@ impl Directory {
     /// What became of offers so far.
     pub fn counts(&self) -> DirectoryCounts {
         DirectoryCounts { nodes: self.offers.len() as u64, ..self.counts }
+    }
+
+    /// What this node can do now. Its announcement may be older.
+    pub fn own_capabilities(&self) -> &Arc<CapabilitySet> {
+        &self.own_capabilities
     }
 
     /// What a node offers.
@@ -92,8 +98,8 @@ impl Directory {
     fn change(&mut self, now: Instant, change: impl FnOnce(&mut Own)) -> Result<(), OfferError> {
         let mut own = self.own.clone();
         change(&mut own);
-        let bytes = own.encode()?;
-        self.own = own;
+        let (bytes, capabilities) = own.encode()?;
+        (self.own, self.own_capabilities) = (own, capabilities);
         let at = self.next.as_ref().map_or(self.may_announce_at.max(now), |(at, _)| *at);
         self.next = Some((at, bytes));
         Ok(())
@@ -124,10 +130,23 @@ impl Directory {
         self.change(at, |own| drop(own.services.insert(service.to_owned(), callers)))
     }
 
+    /// Announces a key and a value of metadata as long as a service is answered here.
+    pub fn describe(
+        &mut self,
+        cx: &Cx<'_>,
+        service: &str,
+        pair: (String, String),
+    ) -> Result<(), OfferError> {
+        self.change(cx.now(), |own| drop(own.descriptions.insert(service.to_owned(), pair)))
+    }
+
     /// Takes back a service.
     pub fn unserve(&mut self, cx: &Cx<'_>, service: &str) {
         // Less than before always fits.
-        let _ = self.change(cx.now(), |own| drop(own.services.remove(service)));
+        let _ = self.change(cx.now(), |own| {
+            own.services.remove(service);
+            own.descriptions.remove(service);
+        });
     }
 
     /// Says whether this node takes work.
@@ -160,27 +179,35 @@ impl Directory {
         self.claims.holder(resource)
     }
 
+    /// The nodes that claim each resource, in their order. The first is the holder.
+    pub fn claims(&self) -> BTreeMap<String, Vec<NodeId>> {
+        self.claims.lines()
+    }
+
     /// Nodes that answer a service and take calls now: those that announce it, or the service whose method it
     /// is, the name up to its last dot. Those that are busy are among them only if all are.
     pub fn providers(&mut self, service: &str) -> Arc<[NodeId]> {
         if let Some(found) = self.found.get(service) {
             return found.clone();
         }
-        let names = [Some(service), parent(service)].into_iter().flatten();
-        let answers = |name: &str| Subject::tag(SERVICE).ok().map(|key| key.is(name));
-        let nodes: BTreeSet<NodeId> =
-            names.filter_map(answers).flat_map(|answers| self.index.find(&answers)).collect();
-        let in_state = |state: State| {
-            let offers = |id: &NodeId| self.offers.get(id).is_some_and(|k| k.offer.state == state);
-            nodes.iter().copied().filter(offers).collect::<Arc<[NodeId]>>()
-        };
-        let available = in_state(State::Available);
-        let found = if available.is_empty() { in_state(State::Busy) } else { available };
+        let available = self.providers_in(service, State::Available);
+        let found =
+            if available.is_empty() { self.providers_in(service, State::Busy) } else { available };
         if self.found.len() >= MAX_FOUND_SERVICES {
             self.found.clear();
         }
         self.found.insert(service.to_owned(), found.clone());
         found
+    }
+
+    /// Nodes in one state that answer a service. It searches the index each time.
+    pub fn providers_in(&mut self, service: &str, state: State) -> Arc<[NodeId]> {
+        let names = [Some(service), parent(service)].into_iter().flatten();
+        let answers = |name: &str| Subject::tag(SERVICE).ok().map(|key| key.is(name));
+        let nodes: BTreeSet<NodeId> =
+            names.filter_map(answers).flat_map(|answers| self.index.find(&answers)).collect();
+        let is_in_state = |id: &NodeId| self.offers.get(id).is_some_and(|k| k.offer.state == state);
+        nodes.into_iter().filter(is_in_state).collect()
     }
 
     /// Whether a node says that this one, a member of `groups`, may call its service.

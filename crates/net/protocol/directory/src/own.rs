@@ -24,6 +24,14 @@ pub enum OfferError {
     /// The parts do not fit together.
     #[error(transparent)]
     Set(#[from] BadSet),
+    /// The description of a method is invalid.
+    #[error("cannot describe {method}: {reason}")]
+    Description {
+        /// The method.
+        method: String,
+        /// What is wrong.
+        reason: String,
+    },
 }
 
 /// The offer of this node.
@@ -33,17 +41,19 @@ pub(crate) struct Own {
     pub(crate) parts: BTreeMap<&'static str, Arc<CapabilitySet>>,
     /// Services that are answered here.
     pub(crate) services: BTreeMap<String, Callers>,
+    /// A key and a value of metadata for some of these services.
+    pub(crate) descriptions: BTreeMap<String, (String, String)>,
     pub(crate) state: State,
     /// Resources that this node holds or waits for, and its numbers.
     pub(crate) claims: BTreeMap<String, u64>,
 }
 
 impl Own {
-    /// The announcement of it all; empty while there is nothing to say.
-    pub(crate) fn encode(&self) -> Result<Bytes, OfferError> {
+    /// The announcement of it all, empty while there is nothing to say, and the capabilities in it.
+    pub(crate) fn encode(&self) -> Result<(Bytes, Arc<CapabilitySet>), OfferError> {
         let is_silent = self.parts.is_empty() && self.services.is_empty() && self.claims.is_empty();
         if is_silent && self.state == State::Available {
-            return Ok(Bytes::new());
+            return Ok((Bytes::new(), Arc::default()));
         }
         let mut all = CapabilitySet::builder();
         for part in self.parts.values() {
@@ -51,6 +61,8 @@ impl Own {
             all = part.metadata().fold(all, |all, (key, value)| all.metadata(key, value));
         }
         let all = self.services.keys().fold(all, |all, service| all.serves(service));
+        let all =
+            self.descriptions.values().fold(all, |all, (key, value)| all.metadata(key, value));
         let restricted = self.services.iter().filter(|(_, callers)| !callers.is_all());
         let offer = Offer {
             state: self.state,
@@ -58,6 +70,6 @@ impl Own {
             restricted: restricted.map(|(name, callers)| (name.clone(), callers.clone())).collect(),
             claims: self.claims.clone(),
         };
-        Ok(offer.encode()?.into())
+        Ok((offer.encode()?.into(), offer.capabilities))
     }
 }

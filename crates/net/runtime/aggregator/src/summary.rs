@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use net_node::caps::{Builder, CapabilitySet, SERVICE, TOOL};
+use net_node::caps::{Builder, CapabilitySet, Hardware, SERVICE, TOOL};
 use net_node::{Known, State};
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,10 @@ impl Summary {
         };
         for Known { offer, .. } in offers {
             let set: &CapabilitySet = &offer.capabilities;
-            let hardware = set.hardware();
+            // The hardware of a program is that of its machine, whose node is counted.
+            let (is_program, none) =
+                (set.values("role").any(|role| role == "program"), Hardware::default());
+            let hardware = if is_program { &none } else { set.hardware() };
             add(&mut totals, "nodes", 1);
             if offer.state != State::Available {
                 add(&mut totals, &format!("nodes.{}", offer.state.name()), 1);

@@ -2,7 +2,7 @@
 //!
 //! Invariants: the caller waits [`GPU_PROBE_TIME`] and [`GPU_WORK_TIME`] at most; of helpers that do not even
 //! end when they are killed there is one that asks and one that works; answers before the call that hangs
-//! count; a device counts only after a program could compute on it.
+//! count; a device counts only after a program could compute on it, unless `nvidia-smi` is the helper.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
 use crate::limits::{GPU_ANSWER_LIFETIME, GPU_PROBE_TIME, GPU_WORK_TIME, MAX_GPUS};
-use crate::nvidia::{Line, ask, gpu};
+use crate::nvidia::{Line, SMI, SMI_ARGUMENTS, ask, gpu, read_smi};
 use crate::{Fault, Found, cuda, plain};
 
 /// The first argument of a program that is started as the helper.
@@ -67,6 +67,29 @@ impl Helper {
         Self { program, library, times, asking, working, last: None, proven: BTreeSet::new() }
     }
 
+    /// For programs that cannot be their own helper, such as Python. Devices are not tested.
+    pub(crate) fn nvidia_smi() -> Self {
+        Self::new(SMI.into(), None)
+    }
+
+    /// The answers of the drivers, and why there are no more.
+    fn answers(&mut self) -> (Vec<Line>, Option<String>) {
+        if self.program.as_os_str() == SMI {
+            let path = std::env::var_os("PATH").unwrap_or_default();
+            // Most machines have no such driver.
+            if !std::env::split_paths(&path).any(|folder| folder.join(SMI).exists()) {
+                return (Vec::new(), None);
+            }
+            let mut command = Command::new(SMI);
+            command.args(SMI_ARGUMENTS);
+            return self.asking.run(command, self.times[0]);
+        }
+        let mut command = self.command();
+        command.args(&self.library);
+        let (lines, fault) = self.asking.run(command, self.times[0]);
+        (self.prove(lines), fault)
+    }
+
     /// Waits for so long in place of [`GPU_PROBE_TIME`] and [`GPU_WORK_TIME`].
     pub fn with_time(self, time: Duration) -> Self {
         Self { times: [time; 2], ..self }
@@ -80,10 +103,7 @@ impl Helper {
     /// Asks the drivers and adds what they say. While they do not answer, what they said last counts for a
     /// while.
     pub(crate) fn scan(&mut self, now: Instant, found: &mut Found) {
-        let mut command = self.command();
-        command.args(&self.library);
-        let (lines, fault) = self.asking.run(command, self.times[0]);
-        let mut lines = self.prove(lines);
+        let (mut lines, fault) = self.answers();
         let mut source = "the driver of NVIDIA".to_owned();
         match fault {
             None => self.last = Some((now, lines.clone())),
@@ -205,7 +225,9 @@ fn read(output: impl Read + Send + 'static) -> Receiver<Line> {
     let (tx, rx) = sync_channel(2 * MAX_GPUS);
     std::thread::spawn(move || {
         for line in BufReader::new(output.take(MAX_BYTES)).lines().map_while(Result::ok) {
-            if serde_json::from_str(&line).is_ok_and(|line| tx.send(line).is_err()) {
+            let answers =
+                serde_json::from_str(&line).map_or_else(|_| read_smi(&line), |one| vec![one]);
+            if answers.into_iter().any(|answer| tx.send(answer).is_err()) {
                 break;
             }
         }

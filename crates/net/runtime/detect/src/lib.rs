@@ -19,6 +19,7 @@ pub mod limits;
 mod location;
 mod machine;
 mod nvidia;
+mod program;
 mod watch;
 
 use std::fs;
@@ -29,6 +30,7 @@ use net_caps::{BadSet, CapabilitySet, Gpu, Hardware, Software, Tag};
 
 pub use helper::{HELPER_VERB, Helper, run_helper};
 pub use location::LocationNames;
+pub use program::announce_hardware;
 pub use watch::Watch;
 
 /// Where everything is looked for.

@@ -84,6 +84,24 @@ pub(crate) fn ask(library: Option<&Path>, mut tell: impl FnMut(Line)) {
     }
 }
 
+/// The driver's own program.
+pub(crate) const SMI: &str = "nvidia-smi";
+/// Its arguments for one line about each device.
+pub(crate) const SMI_ARGUMENTS: [&str; 2] = [
+    "--query-gpu=index,driver_version,memory.total,memory.free,name",
+    "--format=csv,noheader,nounits",
+];
+
+/// The answers in such a line. Memory is in MiB, or `[N/A]`.
+pub(crate) fn read_smi(line: &str) -> Vec<Line> {
+    let cells: Vec<&str> = line.splitn(5, ',').map(str::trim).collect();
+    let [number, driver, total, free, model] = cells[..] else { return Vec::new() };
+    let Ok(number) = number.parse() else { return Vec::new() };
+    let bytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20);
+    let memory = bytes(total).zip(bytes(free));
+    vec![Line::Driver(driver.to_owned()), Line::Device { number, model: model.to_owned(), memory }]
+}
+
 fn fault(part: String, error: &NvmlError) -> Line {
     Line::Fault { part, reason: error.to_string() }
 }

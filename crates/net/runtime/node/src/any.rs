@@ -13,9 +13,9 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use net_balancer::{Attempts, Failure, Outcome, Pick, Plan, Pool, Routing, Step, Unavailable};
-use net_directory::caps::Predicate;
+use net_directory::caps::{Predicate, WHERE_HEADER};
 use net_directory::limits::MAX_FOUND_SERVICES;
-use net_directory::{Callers, Group};
+use net_directory::{Callers, Directory, Group, State};
 use net_mesh_core::Verb;
 use net_rpc::{
     CallOptions, RpcError, RpcFailure, RpcReply, STOPPING, ServiceName, Status, TOO_SLOW, UPSTREAM,
@@ -23,11 +23,11 @@ use net_rpc::{
 use net_types::{ChannelHash, Instant, NodeId, lock};
 use rand_core::{OsRng, RngCore};
 
-use crate::MeshNode;
 use crate::gates::{MEMBER_HEADER, denied};
 use crate::limits::PROVIDER_WATCH_INTERVAL;
 use crate::shared::Shared;
 use crate::state::Core;
+use crate::{MeshNode, NO_MATCH};
 pub(crate) use streams::{AnyStream, Opened, RESUMES_AT};
 
 /// Time that calls have to end by themselves once their deadline has passed.
@@ -42,7 +42,8 @@ pub struct AnyOptions {
     pub routing: Routing,
     /// How often the call is tried.
     pub plan: Plan,
-    /// What providers must be able to do beside the service.
+    /// What providers must be able to do beside the service. The node that gets the call checks it again; see
+    /// [`parse_condition`](crate::parse_condition).
     pub only: Option<Arc<Predicate>>,
 }
 
@@ -99,6 +100,9 @@ fn judge(error: &RpcError) -> (Outcome, Failure) {
     match error {
         RpcError::NoRoute(_) => (Outcome::Silent, Failure::NotStarted),
         RpcError::Timeout | RpcError::Transport => (Outcome::Silent, Failure::Uncertain),
+        RpcError::ServerError { status: Status::NOT_FOUND, kind, .. } if kind == NO_MATCH => {
+            (Outcome::Unknown, Failure::Declined)
+        }
         // Another node may be quicker.
         RpcError::ServerError { kind, .. } if kind == TOO_SLOW => {
             (Outcome::Unknown, Failure::Declined)
@@ -124,6 +128,21 @@ fn judge(error: &RpcError) -> (Outcome, Failure) {
     }
 }
 
+/// Providers that meet a condition. Busy ones count if no other does.
+fn matching(directory: &mut Directory, service: &str, only: &Predicate) -> Arc<[NodeId]> {
+    let fit = |nodes: Arc<[NodeId]>, directory: &Directory| -> Arc<[NodeId]> {
+        let is_fit =
+            |id: &NodeId| directory.get(*id).is_some_and(|it| only.matches(&it.offer.capabilities));
+        nodes.iter().copied().filter(is_fit).collect()
+    };
+    let first = fit(directory.providers(service), directory);
+    if first.is_empty() {
+        fit(directory.providers_in(service, State::Busy), directory)
+    } else {
+        first
+    }
+}
+
 /// Providers that this node may call, without those that are silent unless all are.
 fn candidates(
     core: &mut Core,
@@ -144,18 +163,16 @@ fn candidates(
     let (entry, own) = (core.directory, core.mesh.endpoint().entity_id().node_id());
     let groups: BTreeSet<Group> = core.memberships.keys().copied().collect();
     let directory = core.mesh.get_mut(entry);
-    let all = directory.providers(service);
-    let is_fit = |id: &NodeId| {
-        let offer = directory.get(*id).map(|known| &known.offer);
-        only.is_none_or(|only| offer.is_some_and(|offer| only.matches(&offer.capabilities)))
+    let all = match only {
+        Some(only) => matching(directory, service, only),
+        None => directory.providers(service),
     };
     let admits = |id: &NodeId| directory.admits(*id, service, own, &groups);
-    let admitting = if only.is_none() && all.iter().all(admits) {
+    let admitting = if all.iter().all(admits) {
         all
     } else {
-        let fit: Vec<NodeId> = all.iter().copied().filter(is_fit).collect();
-        let admitting: Arc<[NodeId]> = fit.iter().copied().filter(admits).collect();
-        if admitting.is_empty() && !fit.is_empty() {
+        let admitting: Arc<[NodeId]> = all.iter().copied().filter(admits).collect();
+        if admitting.is_empty() {
             let RpcFailure { status, kind, detail, body } = denied();
             return Err(RpcError::ServerError { status, kind: kind.to_owned(), detail, body });
         }
@@ -171,9 +188,12 @@ fn candidates(
 }
 
 /// What a call hears for which no provider is chosen.
-fn no_route(service: &ServiceName, error: Unavailable) -> RpcError {
+fn no_route(service: &ServiceName, only: Option<&Predicate>, error: Unavailable) -> RpcError {
     RpcError::NoRoute(match error {
-        Unavailable::NoProvider => format!("no node answers {}", service.as_str()),
+        Unavailable::NoProvider => match only {
+            Some(only) => format!("no node with {only} answers {}", service.as_str()),
+            None => format!("no node answers {}", service.as_str()),
+        },
         Unavailable::AllFail { .. } => error.to_string(),
     })
 }
@@ -199,7 +219,7 @@ impl MeshNode {
                     Ok(attempt) => {
                         let (provider, deadline) = (attempt.provider, deadline.since(now));
                         tried.push(provider);
-                        let call = self.with_membership(provider, service, &options.call);
+                        let call = self.options_at(provider, service, options);
                         let call = CallOptions { deadline, ..call };
                         let call = self.call(provider, service, body.clone(), call);
                         running.push(async move { (attempt, call.await) });
@@ -265,7 +285,21 @@ impl MeshNode {
         let only = options.only.as_deref();
         let nodes = candidates(&mut self.shared.lock(), now, service.as_str(), only)?;
         let pick = |pool: &mut Pool| pool.pick(now, random, options.routing, &nodes, tried);
-        self.shared.pool(service, pick).map_err(|error| no_route(service, error))
+        self.shared.pool(service, pick).map_err(|error| no_route(service, only, error))
+    }
+
+    /// The options of a call to one provider, with its condition.
+    pub(crate) fn options_at(
+        &self,
+        provider: NodeId,
+        service: &ServiceName,
+        options: &AnyOptions,
+    ) -> CallOptions {
+        let mut call = self.with_membership(provider, service, &options.call);
+        if let Some(only) = &options.only {
+            call.headers.push((WHERE_HEADER.to_owned(), only.to_string().into_bytes()));
+        }
+        call
     }
 
     /// The options of a call to a provider that only admits members of groups. One that has not announced

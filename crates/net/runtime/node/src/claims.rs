@@ -1,5 +1,6 @@
 //! Resources that nodes take turns with, such as a machine's GPU.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use net_directory::OfferError;
@@ -54,8 +55,15 @@ impl Drop for Claim {
 }
 
 impl MeshNode {
+    /// The nodes that claim each resource, in their order. The first is the holder.
+    pub fn claims(&self) -> BTreeMap<String, Vec<NodeId>> {
+        let core = self.shared.lock();
+        core.mesh.get(core.directory).claims()
+    }
+
     /// Stands in line for a resource, which is any name that the nodes agree on. They take turns in the order
     /// in which they came. It is an agreement, not a lock: where the mesh is cut, each part has a holder.
+    /// A node that has not yet heard the offers of the others may get ahead of the holder.
     pub fn claim(&self, resource: &str) -> Result<Claim, OfferError> {
         let now = self.shared.now();
         let mut core = self.shared.lock();

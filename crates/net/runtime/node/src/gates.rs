@@ -12,7 +12,7 @@ use net_rpc::{Arrived, RpcFailure, RpcHandler, ServiceName, Status};
 use net_types::{EntityId, Instant, NodeId};
 
 use crate::state::{Core, Handler};
-use crate::{MeshNode, NoRight, TokenChain, Verb};
+use crate::{MeshNode, NoRight, TokenChain, Verb, conditions};
 
 /// The header in which a caller shows that it is a member of a group: the bytes of its [`TokenChain`]. Calls of
 /// a [`Client`](crate::Client) and of a service at any node have it by themselves. A node whose offers are not
@@ -49,7 +49,8 @@ impl Core {
         if let Some(name) = &call.handler.restricted_as {
             return endpoint.check_right(call.entity, Verb::Call, name.as_str()).is_err();
         }
-        !call.handler.serves_guests
+        // With conditions, a guest could find out the node's tags.
+        (!call.handler.serves_guests || conditions::find(&call.request.headers).is_some())
             && endpoint.is_guest(call.to.session())
             && call.entity != endpoint.entity_id()
     }

@@ -13,10 +13,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net_directory::caps::CapabilitySet;
 use net_rpc::{Arrived, HandlerFuture, ReplyTo, RpcContext, RpcFailure, Status};
 use net_types::Instant;
 use tokio::task::AbortHandle;
 
+use crate::conditions;
 use crate::gates::denied;
 use crate::shared::Shared;
 use crate::state::{Core, Handler};
@@ -36,6 +38,8 @@ pub(crate) struct Handlers {
     unfinished: Vec<(ReplyTo, AbortHandle)>,
     /// Handlers that will not run, to be dropped once the lock is free.
     unused: Vec<Handler>,
+    /// What this node can do in this turn.
+    capabilities: Arc<CapabilitySet>,
     panics: u64,
 }
 
@@ -43,6 +47,9 @@ impl Handlers {
     /// Takes the calls that arrived.
     pub(crate) fn take(&mut self, core: &mut Core, now: Instant) {
         core.rpc(now, |rpc, cx| rpc.take_arrived(cx, &mut self.arrived, &mut self.unused));
+        if self.arrived.iter().any(|call| conditions::find(&call.request.headers).is_some()) {
+            self.capabilities = core.mesh.get(core.directory).own_capabilities().clone();
+        }
         if self.arrived.iter().any(|call| call.handler.callers.is_some() || core.is_closed_to(call))
         {
             self.refuse_strangers(core, now);
@@ -79,6 +86,13 @@ impl Handlers {
         {
             count += 1;
             let Arrived { to, peer, entity, handler, request } = arrived;
+            if let Some(condition) = conditions::find(&request.headers)
+                && let Err(refusal) = conditions::check(condition, &self.capabilities)
+            {
+                self.answers.push((to, Err(refusal)));
+                self.unused.push(handler);
+                continue;
+            }
             let budget = match request.budget_ms {
                 u32::MAX => Duration::MAX,
                 budget_ms => Duration::from_millis(budget_ms.into()),

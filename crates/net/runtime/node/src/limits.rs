@@ -29,6 +29,11 @@ pub const MAX_COUNTED_SERVICES: usize = 1_024;
 /// Ended calls that wait for their observer; about 150 bytes each.
 pub const MAX_WAITING_CALL_EVENTS: usize = 1_024;
 
+/// Bytes of the description of a method, as JSON. An announcement has room for about 100 described methods.
+pub const MAX_DESCRIPTION_BYTES: usize = 256 << 10;
+/// Bytes of the version of a method. Each announcement carries it.
+pub const MAX_VERSION_BYTES: usize = 32;
+
 /// Time after which a claim has met those that others made at the same moment: two announcements, and their way
 /// through the mesh.
 pub const CLAIM_SETTLES_AFTER: Duration = Duration::from_secs(3);

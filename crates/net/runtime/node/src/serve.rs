@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use crate::shared::Shared;
 use crate::state::Handler;
-use crate::{MeshNode, NoRight};
+use crate::{Description, MeshNode, MethodSummary, NoRight};
 
 /// The service of every node that sends back what it gets, by which others measure the way to it.
 pub const ECHO: &str = "net.echo";
@@ -49,8 +49,27 @@ pub enum ServeError {
 pub struct ServeHandle {
     shared: Arc<Shared>,
     name: ServiceName,
-    /// Whether the mesh was told.
-    is_offered: bool,
+    /// What the mesh was told, if anything.
+    offered: Option<(Shape, Callers)>,
+}
+
+impl ServeHandle {
+    /// Announces the version and the schemas of the method, in place of earlier ones.
+    pub fn describe(&self, description: &Description) -> Result<(), OfferError> {
+        let name = self.name.as_str();
+        let invalid = |reason| OfferError::Description { method: name.to_owned(), reason };
+        let Some((shape, callers)) = &self.offered else {
+            return Err(invalid("the service is unlisted".to_owned()));
+        };
+        let bytes = description.encode().map_err(invalid)?;
+        let pair = (MethodSummary::key(name), description.announcement(*shape));
+        let (now, mut core) = (self.shared.now(), self.shared.lock());
+        let directory = core.directory;
+        core.mesh.with(now, directory, |directory, cx| directory.describe(cx, name, pair))?;
+        core.descriptions.insert(name.to_owned(), (bytes, callers.clone()));
+        core.wake();
+        Ok(())
+    }
 }
 
 impl Drop for ServeHandle {
@@ -58,7 +77,8 @@ impl Drop for ServeHandle {
         let now = self.shared.now();
         let mut core = self.shared.lock();
         let handler = core.rpc(now, |rpc, _| rpc.unserve(&self.name));
-        if self.is_offered {
+        if self.offered.is_some() {
+            core.descriptions.remove(self.name.as_str());
             let directory = core.directory;
             core.mesh.with(now, directory, |d, cx| d.unserve(cx, self.name.as_str()));
             core.wake();
@@ -92,7 +112,7 @@ impl MeshNode {
         if !self.shared.lock().rpc(now, |rpc, _| rpc.serve(name.clone(), shape, handler)) {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }
-        Ok(ServeHandle { shared: self.shared.clone(), name, is_offered: false })
+        Ok(ServeHandle { shared: self.shared.clone(), name, offered: None })
     }
 
     /// Answers calls of a service from some nodes with `handler`, and tells the mesh: those that call any node
@@ -123,11 +143,18 @@ impl MeshNode {
             return Err(ServeError::Taken { name: name.as_str().to_owned() });
         }
         let directory = core.directory;
-        let offered = core.mesh.with(now, directory, |d, cx| d.serve(cx, name.as_str(), callers));
+        let offered =
+            core.mesh.with(now, directory, |d, cx| d.serve(cx, name.as_str(), callers.clone()));
         core.wake();
         drop(core);
-        let handle = ServeHandle { shared: self.shared.clone(), name, is_offered: true };
+        let handle =
+            ServeHandle { shared: self.shared.clone(), name, offered: Some((shape, callers)) };
         // Dropped on a failure, the handle takes back what was done.
-        offered.map(|()| handle).map_err(ServeError::Offer)
+        offered?;
+        // Nodes know the shapes of the mesh's own services.
+        if shape != Shape::Unary && !handle.name.as_str().starts_with("net.") {
+            handle.describe(&Description::default())?;
+        }
+        Ok(handle)
     }
 }

@@ -19,6 +19,7 @@ use net_types::{Instant, NodeId};
 use tokio::sync::oneshot;
 
 use crate::budget::Inner;
+use crate::descriptions::Described;
 use crate::dials::Dials;
 use crate::inbox::Inbox;
 use crate::offers::Memberships;
@@ -82,6 +83,8 @@ pub(crate) struct Core {
     pub(crate) channels: Entry<Channels<Inbox>>,
     pub(crate) directory: Entry<Directory>,
     pub(crate) memberships: Memberships,
+    /// Of the methods that are served, by name.
+    pub(crate) descriptions: BTreeMap<String, Described>,
     /// See [`crate::MeshConfig::guest_services`].
     pub(crate) guest_services: &'static [&'static str],
     /// Of a node that calls on local networks.
@@ -134,6 +137,7 @@ impl Core {
             channels,
             directory,
             memberships: Memberships::new(),
+            descriptions: BTreeMap::new(),
             guest_services: &[],
             lan: None,
             partitions,

@@ -3,21 +3,20 @@
 //! Invariants: the command is told to stop before another process can hold the same; what was acquired is
 //! released when the command has ended.
 
-mod job;
 mod options;
-mod process;
-mod signals;
 
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use aspen_api::{ApiError, Key};
 use aspen_client::{Client, Renewal};
 use net_commands::Printer;
+use tokio::process::Command;
 use tokio::time::Instant;
 
+pub(crate) use net_commands::process::{Process, Signals};
 pub(crate) use options::{LeaseOptions, WaitOptions, own_name, parse_ttl};
-pub(crate) use process::Process;
-pub(crate) use signals::Signals;
 
 use crate::outcome::{Exit, Failure, Outcome, Text};
 
@@ -115,7 +114,7 @@ pub(super) async fn run<L: Lease>(
             }
         }
         Some((program, arguments)) => {
-            let process = Process::start(program, arguments, lease.name(), (token, fence));
+            let process = start(program, arguments, lease.name(), (token, fence));
             match process {
                 Ok(process) => held.guard(process, &mut signals).await,
                 Err(failure) => Err(failure),
@@ -130,6 +129,23 @@ pub(super) async fn run<L: Lease>(
         }
         (_, result) => result,
     }
+}
+
+/// Starts a command, and tells it the name, the fencing token and the fence of what is held.
+fn start(
+    program: &OsStr,
+    arguments: &[OsString],
+    name: &Key,
+    (token, fence): (Option<u64>, Option<String>),
+) -> Result<Process, Failure> {
+    let mut command = Command::new(program);
+    command.args(arguments);
+    command.env("ASPEN_LOCK", OsStr::from_bytes(name.as_bytes()));
+    // This process may run under another lock.
+    command.env_remove("ASPEN_FENCING_TOKEN").env_remove("ASPEN_FENCE");
+    command.envs(token.map(|token| ("ASPEN_FENCING_TOKEN", token.to_string())));
+    command.envs(fence.map(|fence| ("ASPEN_FENCE", fence)));
+    Process::spawn(command)
 }
 
 /// Releases a lease that the cluster may have granted just when this process gave up waiting.

@@ -29,6 +29,7 @@ use net_commands::ice::IceCommand;
 use net_commands::logs::{LogCommand, run as run_log};
 use net_commands::operators::OperatorCommand;
 use net_commands::publish::{Publish, Subscribe, publish, subscribe};
+use net_commands::reserve::{Reserve, reservations};
 use net_commands::rpc::{self, RpcCommand};
 use net_commands::{Mesh, Printer};
 use net_redex::Gate;
@@ -58,6 +59,11 @@ pub(crate) enum MeshCommand {
     Pub(Plain<Publish>),
     /// Print the events of a channel until Ctrl-C.
     Sub(Plain<Subscribe>),
+    /// Wait for your turn with a resource, such as a GPU, and run a command. `lock` is safer.
+    Reserve(Plain<Reserve>),
+    /// List who holds each resource, and who waits for it.
+    #[command(after_help = "Example:\n  aspen-cli reservations")]
+    Reservations(Globals),
     /// List the running programs that publish, subscribe, serve or call.
     #[command(after_help = "Example:\n  aspen-cli programs")]
     Programs(Globals),
@@ -229,6 +235,12 @@ async fn carry_out(
             let run =
                 async |mesh: &Mesh, printer: &Printer| subscribe(mesh, &options, printer).await;
             programs::as_program(client, &globals, run).await?;
+        }
+        MeshCommand::Reserve(Plain { options, globals }) => {
+            programs::reserve(client, &globals, &options).await?;
+        }
+        MeshCommand::Reservations(globals) => {
+            programs::as_program(client, &globals, reservations).await?;
         }
         MeshCommand::Programs(globals) => programs::ls(client, &globals.printer()).await?,
         MeshCommand::Blob(shared) => blobs::run(client, shared).await?,

@@ -1,40 +1,93 @@
-//! Summaries of subnets, as an operator and others ask for them.
+//! Scenario 30: summaries of subnets, as an operator and others ask for them.
 
-use net_aggregator::Registry;
-use serde_json::json;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
-use crate::program::{Running, answer, run, until};
-use crate::services::join;
+use serde_json::{Value, json};
+
+use crate::program::{Killed, Running, answer, run, until};
+
+/// The program of another package, which Cargo builds only when the whole workspace is tested.
+fn program() -> PathBuf {
+    let program = Path::new(env!("CARGO_BIN_EXE_net-mesh")).with_file_name("net-aggregator-daemon");
+    if std::env::var_os("PROGRAMS_ARE_BUILT").is_none() || !program.exists() {
+        let profile = if cfg!(debug_assertions) { "test" } else { "release" };
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["build", "--offline", "--package", "net-aggregator", "--profile", profile]);
+        // Build scripts that watch these variables would run again.
+        let is_of_test =
+            |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for name in std::env::vars().map(|(name, _)| name).filter(is_of_test) {
+            cargo.env_remove(name);
+        }
+        assert!(cargo.status().unwrap().success());
+    }
+    program
+}
+
+/// An aggregator, and the place that it prints.
+fn start(
+    program: &Path,
+    folder: &Path,
+    name: &str,
+    join: &Running,
+    operators: &Value,
+) -> (Killed, String) {
+    let settings = format!(
+        "key_file = '{name}.key'\nsecret_file = 'secret'\nlisten = '127.0.0.1:0'\njoin = ['{}']\n\
+         operators = {operators}\n[templates.all]\ninterval_s = 1\n",
+        join.place
+    );
+    std::fs::write(folder.join(name), settings).unwrap();
+    let mut command = Command::new(program);
+    command.args(["--config", name, "--print-bootstrap"]).current_dir(folder);
+    let mut child = Killed(command.stdout(Stdio::piped()).spawn().unwrap());
+    let place = BufReader::new(child.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    (child, place)
+}
 
 #[test]
-fn an_operator_begins_a_group_and_its_aggregator_tells_the_summary() {
-    let folder = tempfile::tempdir().unwrap();
+fn scenario_30_an_operator_creates_scales_and_reads_a_group() {
+    let (folder, program) = (tempfile::tempdir().unwrap(), program());
     let folder = folder.path();
-    let operator = answer(folder, &["identity", "create", "ops"])["identity"].clone();
-    let running = Running::start(folder, "first", None);
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let node = runtime.block_on(join(folder, &running));
-    let settings = format!(
-        "key_file = 'k'\nsecret_file = 's'\nlisten = '127.0.0.1:0'\noperators = [{operator}]\n\
-         [templates.all]\ninterval_s = 5\n"
-    );
-    let settings = toml::from_str(&settings).unwrap();
-    let served = runtime.block_on(async { Registry::serve(&node, &settings).unwrap() });
-
-    let place = format!("{}@{}", node.entity_id(), node.local_addr());
-    let ask = |verb: &[&str]| {
-        let operator = ["--identity", "ops", "--node", &place, "aggregator"];
-        answer(folder, &[&operator, verb].concat())
+    let key = |name: &str, seed| {
+        let found = net_crypto::load_or_create(&folder.join(name), || [seed; 32]).unwrap();
+        found.keypair.entity_id().to_string()
     };
-    assert_eq!(ask(&["create", "mesh", "--template", "all"])["group"], "mesh");
-    assert_eq!(ask(&["ls"])[0]["aggregators"], json!([node.node_id().to_string()]));
-    let tells = ["cap", "find", "--where", "metadata.summary.mesh.nodes >= 2"];
-    until(folder, &tells, |rows| rows[0]["node"] == node.node_id().to_string());
-    let summary = ask(&["show", "mesh"]);
-    assert_eq!((&summary["group"], &summary["nodes"]), (&json!("mesh"), &json!(2)));
-    let at_another = run(folder, &["aggregator", "show", "mesh"]);
-    assert_eq!(at_another.status.code(), Some(3), "{at_another:?}");
-    assert_eq!(ask(&["rm", "mesh"]), json!({ "group": "mesh", "removed": true }));
-    drop(served);
-    runtime.block_on(node.shutdown());
+    let operator = answer(folder, &["identity", "create", "ops"])["identity"].clone();
+    let operators = json!([operator, key("one.key", 1), key("two.key", 2)]);
+    let running = Running::start(folder, "first", None);
+    let [(_one, one), (_two, two)] =
+        ["one", "two"].map(|name| start(&program, folder, name, &running, &operators));
+    let at = |place: &str, line: &str| {
+        let ran = run(
+            folder,
+            &format!("--node {place} aggregator {line}").split(' ').collect::<Vec<_>>(),
+        );
+        (
+            ran.status.code().unwrap(),
+            serde_json::from_slice::<Value>(&ran.stdout).unwrap_or_default(),
+        )
+    };
+    until(folder, &["rpc", "ls", "aggregator.own"], |rows| rows[0]["nodes"][1].is_string());
+    assert_eq!(at(&one, "create mesh --template all").0, 5);
+    assert_eq!(at(&one, "create mesh --template none --identity ops").0, 3);
+    assert_eq!(at(&one, "create mesh --template all --identity ops").1["group"], "mesh");
+    assert_eq!(at(&one, "create mesh --template all --identity ops").0, 4);
+    until(folder, &["rpc", "ls"], |_| at(&one, "scale mesh --replicas 2 --identity ops").0 == 0);
+    until(folder, &["--node", &two, "aggregator", "ls"], |rows| {
+        rows[0]["aggregators"][1].is_string()
+    });
+    let tells = ["cap", "find", "--where", "metadata.summary.mesh.nodes = 3"];
+    until(folder, &tells, |rows| rows[1].is_object());
+    assert_eq!(at(&two, "show mesh").1["nodes"], 3);
+    assert_eq!(at("first", "show mesh").0, 3);
+
+    let wrong = folder.join("wrong");
+    std::fs::copy(folder.join("secret"), &wrong).unwrap();
+    std::fs::write(&wrong, "0123456789abcdef".repeat(4)).unwrap();
+    assert_eq!(at(&one, &format!("ls --timeout 1s --secret-file {}", wrong.display())).0, 6);
+    assert_eq!(at(&two, "rm mesh --identity ops").1, json!({ "group": "mesh", "removed": true }));
+    assert_eq!(at(&one, "ls").1, json!([]));
 }

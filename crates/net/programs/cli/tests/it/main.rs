@@ -5,8 +5,10 @@
 mod aggregators;
 mod backups;
 mod blobs;
+mod callers;
 mod capabilities;
 mod channels;
+mod conditions;
 mod daemons;
 mod deck;
 mod events;
@@ -15,6 +17,7 @@ mod logs;
 mod mesh;
 mod operators;
 mod program;
+mod reservations;
 mod services;
 // One terminal for the tests of both crates.
 #[path = "../../../../../testing/install.rs"]

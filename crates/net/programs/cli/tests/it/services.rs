@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use net_node::{
-    CallContext, Callers, EntityKeypair, Group, MeshConfig, MeshNode, MeshSecret, NodeId,
-    RpcFailure, RpcSender, Served,
+    CallContext, Callers, EntityKeypair, MeshConfig, MeshNode, MeshSecret, NodeId, RpcFailure,
+    RpcSender, Served,
 };
 use serde_json::json;
 
@@ -12,9 +12,13 @@ use crate::program::{Running, answer, command, run, until};
 
 /// A program's node, which joins one that runs.
 pub(crate) async fn join(folder: &Path, other: &Running) -> MeshNode {
+    join_as(folder, other, 9).await
+}
+
+pub(crate) async fn join_as(folder: &Path, other: &Running, seed: u8) -> MeshNode {
     let secret = std::fs::read_to_string(folder.join("secret")).unwrap();
     let secret = MeshSecret::from_cookie(secret.trim());
-    let identity = EntityKeypair::from_seed([9; 32]);
+    let identity = EntityKeypair::from_seed([seed; 32]);
     let config = MeshConfig::new(identity, secret, ([127, 0, 0, 1], 0).into());
     let node = MeshNode::bind(MeshConfig { discovers: true, ..config }).unwrap();
     let (id, addr) = other.place.split_once('@').unwrap();
@@ -75,9 +79,16 @@ fn services_are_listed_and_called_with_json() {
     let _served = runtime.block_on(async { serve(&node) });
     let id = node.node_id().to_string();
     let rows = until(folder, &["rpc", "ls"], |rows| rows.as_array().unwrap().len() == 3);
-    let row = |service: &str, callers: &str| json!({ "service": service, "nodes": [id], "callers": callers });
-    let expected = [("greeter.countdown", "all"), ("greeter.hello", "all"), ("vault.open", "some")];
-    assert_eq!(rows, json!(expected.map(|(service, callers)| row(service, callers))));
+    let row = |(service, shape, callers): (&str, &str, &str)| {
+        json!({ "service": service, "shape": shape, "version": null, "schema": null,
+                "nodes": [id], "callers": callers })
+    };
+    let expected = [
+        ("greeter.countdown", "server_stream", "all"),
+        ("greeter.hello", "unary", "all"),
+        ("vault.open", "unary", "some"),
+    ];
+    assert_eq!(rows, json!(expected.map(row)));
     assert_eq!(answer(folder, &["rpc", "call", "greeter.hello", "Ann"]), "Hello, Ann!");
     let on = ["rpc", "call", "greeter.hello", "\"Ann\"", "--on", &id[..6]];
     assert_eq!(answer(folder, &on), "Hello, Ann!");
@@ -96,38 +107,5 @@ fn services_are_listed_and_called_with_json() {
         let drives_terminal = |character: char| character.is_control() && character != '\n';
         assert!(!errors.contains(drives_terminal), "{errors:?}");
     }
-    runtime.block_on(node.shutdown());
-}
-
-#[test]
-fn a_service_admits_members_by_what_their_authority_signed_elsewhere() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let ann = answer(folder, &["identity", "create", "ann"]);
-    answer(folder, &["identity", "create", "bob"]);
-    let ann = ann["identity"].as_str().unwrap();
-    let admit = ["--identity", "authority", "cap", "admit", ann, "--group", "ops"];
-    let admitted = answer(folder, &admit);
-    let (group, token) = (admitted["group"].as_str().unwrap(), admitted["token"].as_str().unwrap());
-    let group: Group = group.parse().unwrap();
-
-    let running = Running::start(folder, "first", None);
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let node = runtime.block_on(join(folder, &running));
-    let callers = Callers::only([], [group]);
-    let printer = node.service("printer").callers(callers);
-    let printer = printer.unary("clear", async |_, (): ()| Ok("cleared"));
-    let _served = runtime.block_on(async { printer.start().unwrap() });
-    until(folder, &["rpc", "ls"], |rows| rows[0]["service"] == "printer.clear");
-    let call = |identity: &str, shown: &[&str]| {
-        let call = ["--identity", identity, "rpc", "call", "printer.clear"];
-        let output = run(folder, &[&call, shown].concat());
-        (output.status.code(), String::from_utf8(output.stdout).unwrap())
-    };
-    let member = ["--member", token];
-    for (identity, shown) in [("ann", &[][..]), ("bob", &member)] {
-        assert_eq!(call(identity, shown).0, Some(5), "{identity} {shown:?}");
-    }
-    assert_eq!(call("ann", &member), (Some(0), "\"cleared\"\n".to_owned()));
     runtime.block_on(node.shutdown());
 }

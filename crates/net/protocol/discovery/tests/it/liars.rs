@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net_directory::Offer;
+use net_directory::caps::CapabilitySet;
 use net_discovery::limits::MAX_COPIES;
 use net_discovery::{Message, Presence, Signed};
 use net_mesh_core::{
@@ -204,6 +206,27 @@ fn two_of_five_neighbours_that_lie_do_not_move_a_node() {
     }
     told.dedup();
     assert_eq!(told, [[addr(0)]]);
+}
+
+#[test]
+fn scenario_18_no_node_offers_a_service_in_the_name_of_another() {
+    let lies = |_: &Liar, cx: &mut Cx<'_>| {
+        let capabilities = CapabilitySet::builder().serves("bank").build().unwrap().into();
+        let body = Offer { capabilities, ..Offer::default() }.encode().unwrap();
+        let sign = |i| Signed::new(&keys(i), Topic::OFFER, cx.unix_us(), secs(15), &body);
+        // What node 1 would say, with the signature of the liar.
+        let forged = [&sign(4).as_bytes()[..64], &sign(1).as_bytes()[64..]].concat();
+        vec![
+            own_presence(cx, cx.unix_us(), &Presence::default()),
+            near(sign(4).as_bytes()),
+            near(&forged),
+        ]
+    };
+    let (mut net, _) = blamed(Liar::new(false, lies), &[0], secs(5));
+    assert!(net.host(HostId(0)).discovery().counts().forged > 0);
+    for i in 0..4 {
+        assert_eq!(net.host_mut(HostId(i)).directory().providers("bank")[..], [id(4)]);
+    }
 }
 
 #[test]

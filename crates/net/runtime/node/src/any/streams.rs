@@ -138,7 +138,7 @@ impl AnyStream {
     }
 
     fn call_options(&self, provider: NodeId) -> CallOptions {
-        let mut call = self.node.with_membership(provider, &self.service, &self.options.call);
+        let mut call = self.node.options_at(provider, &self.service, &self.options);
         if call.deadline != Duration::MAX {
             call.deadline = self.deadline.since(self.node.shared.now());
         }

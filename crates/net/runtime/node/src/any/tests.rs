@@ -144,7 +144,7 @@ impl Node {
                             call.tried.push(pick.provider);
                             call.running = Some((pick, None));
                         }
-                        Err(error) => return Some(Err(no_route(&who(), error))),
+                        Err(error) => return Some(Err(no_route(&who(), None, error))),
                     }
                 }
                 Step::Wait(_) => return None,

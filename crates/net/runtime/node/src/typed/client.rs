@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net_directory::caps::Predicate;
 use net_rpc::limits::CALL_WINDOW_CHUNKS;
 use net_rpc::{CallOptions, Codec, RpcError, ServiceName, Shape, Side, TraceContext};
 use net_types::limits::DEFAULT_CALL_DEADLINE;
@@ -69,7 +70,14 @@ impl Client {
     /// calls. The deadline and codec in it count for nothing.
     pub fn with(mut self, options: AnyOptions) -> Self {
         let codec = self.options.call.codec;
-        self.options = AnyOptions { call: CallOptions { codec, ..options.call }, ..options };
+        let only = options.only.or(self.options.only);
+        self.options = AnyOptions { call: CallOptions { codec, ..options.call }, only, ..options };
+        self
+    }
+
+    /// Calls only nodes that meet a condition. A node that does not refuses with [`NO_MATCH`](crate::NO_MATCH).
+    pub fn only(mut self, condition: Predicate) -> Self {
+        self.options.only = Some(Arc::new(condition));
         self
     }
 
@@ -129,7 +137,9 @@ impl Client {
         if let Some(known) = methods.get(method) {
             return Ok(known.clone());
         }
-        let name = ServiceName::new(&format!("{}.{method}", self.service))
+        // A service without methods has its own name.
+        let dot = if method.is_empty() { "" } else { "." };
+        let name = ServiceName::new(&format!("{}{dot}{method}", self.service))
             .map_err(|error| RpcError::NoRoute(error.to_string()))?;
         let new = Arc::new(Method::new(&self.node.shared.watch, false, name));
         if methods.len() < MAX_METHODS {
@@ -147,7 +157,7 @@ impl Client {
             return Err(RpcError::Timeout);
         }
         let call = match self.peer {
-            Some(peer) => self.node.with_membership(peer, &method.name, &self.options.call),
+            Some(peer) => self.node.options_at(peer, &method.name, &self.options),
             None => self.options.call.clone(),
         };
         let call = CallOptions { deadline, ..call };

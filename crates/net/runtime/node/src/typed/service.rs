@@ -1,10 +1,11 @@
 //! Services whose methods take and return types of the application.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use net_directory::Callers;
+use net_directory::{Callers, OfferError};
 use net_rpc::{
     Codec, HandlerFuture, RpcContext, RpcFailure, RpcHandler, ServiceName, ServiceNameError, Shape,
     Side,
@@ -18,7 +19,7 @@ use super::streams::{End, RpcSender, RpcStream};
 use super::watch::{Method, Watched};
 use crate::limits::MAX_DECODED_AT_ONCE_BYTES;
 use crate::shared::Shared;
-use crate::{MeshNode, ServeError, ServeHandle};
+use crate::{Description, MeshNode, ServeError, ServeHandle};
 
 /// A method that is not served yet.
 struct Draft {
@@ -38,6 +39,8 @@ pub struct Service {
     callers: Callers,
     is_listed: bool,
     methods: Vec<Draft>,
+    /// By the whole names of the methods.
+    descriptions: BTreeMap<String, Description>,
 }
 
 /// Serves until it is dropped; calls under way then finish.
@@ -50,7 +53,14 @@ impl MeshNode {
     /// A service of this node, whose methods are to be named.
     pub fn service(&self, name: &str) -> Service {
         let (node, methods) = (self.clone(), Vec::new());
-        Service { node, name: name.to_owned(), callers: Callers::ALL, is_listed: true, methods }
+        Service {
+            node,
+            name: name.to_owned(),
+            callers: Callers::ALL,
+            is_listed: true,
+            methods,
+            descriptions: BTreeMap::new(),
+        }
     }
 }
 
@@ -89,6 +99,12 @@ impl Service {
     /// Tells the mesh nothing of the service: only clients that know this node find it. All of them may call.
     pub fn unlisted(self) -> Self {
         Self { is_listed: false, ..self }
+    }
+
+    /// Announces the version and the schemas of one of the methods.
+    pub fn describe(mut self, method: &str, description: Description) -> Self {
+        self.descriptions.insert(format!("{}.{method}", self.name), description);
+        self
     }
 
     fn add<H: RpcHandler>(
@@ -201,16 +217,26 @@ impl Service {
     /// Answers calls from now on, and tells the mesh: clients that know no node of the service find this one
     /// within a second or two. Fails as a whole, and serves none of the methods then.
     pub fn start(self) -> Result<Served, ServeError> {
-        let Self { node, callers, is_listed, methods, .. } = self;
-        let serve = |draft: Draft| {
+        let Self { node, callers, is_listed, methods, mut descriptions, .. } = self;
+        let mut handles = Vec::new();
+        for draft in methods {
             let name = draft.name?;
+            let description = descriptions.remove(name.as_str());
             let method = Arc::new(Method::new(&node.shared.watch, true, name.clone()));
             let handler = (draft.handler)(method);
-            match is_listed {
-                true => node.offer_as(name, draft.shape, callers.clone(), handler),
-                false => node.serve_as(name, draft.shape, handler),
+            let handle = match is_listed {
+                true => node.offer_as(name, draft.shape, callers.clone(), handler)?,
+                false => node.serve_as(name, draft.shape, handler)?,
+            };
+            if let Some(description) = description {
+                handle.describe(&description)?;
             }
-        };
-        methods.into_iter().map(serve).collect::<Result<_, _>>().map(Served)
+            handles.push(handle);
+        }
+        if let Some((method, _)) = descriptions.pop_first() {
+            let reason = "the service has no such method".to_owned();
+            return Err(OfferError::Description { method, reason }.into());
+        }
+        Ok(Served(handles))
     }
 }

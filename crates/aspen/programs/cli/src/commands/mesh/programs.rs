@@ -2,6 +2,7 @@
 
 use aspen_client::Client;
 use aspen_roster::{ListPrograms, Program, RosterEntry};
+use net_commands::reserve::{self, Reserve};
 use net_commands::{Column, Mesh, Printer};
 use serde_json::{Value, json};
 
@@ -27,6 +28,20 @@ pub(super) async fn as_program(
     };
     node.shutdown().await;
     result
+}
+
+/// `reserve` is not dropped when the token ends: it first stops its command.
+pub(super) async fn reserve(
+    client: &Client,
+    globals: &Globals,
+    options: &Reserve,
+) -> Result<(), Failure> {
+    let program = Program::join(client).await?;
+    let node = program.node();
+    let mesh = Mesh::new(node.clone(), node.node_id(), Some(globals.timeout));
+    let result = reserve::reserve(&mesh, options, &globals.printer()).await;
+    node.shutdown().await;
+    result.map_err(|failure| program.refusal().map_or(failure, Failure::from))
 }
 
 fn row(entry: &RosterEntry) -> Value {

@@ -6,7 +6,8 @@ use aspen_api::ErrorCode;
 use aspen_client::{Client, ClientOptions, ticket_from, token_from};
 use aspen_roster::{Announcement, Program, RosterCursor, SyncProgram};
 use net_node::caps::CapabilitySet;
-use net_node::{Offer, PeerAddr, ServeError, Topic};
+use net_node::{CallOptions, Description, Offer, PeerAddr, ServeError, Topic};
+use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::Machine;
@@ -86,4 +87,56 @@ fn events_pass_between_tokens_until_one_is_revoked() {
     }
     node.json("token revoke screen");
     assert_eq!(until("the end", || subscriber.try_wait().unwrap()).code(), Some(5));
+}
+
+async fn join(login: &str) -> Program {
+    let token = Some(token_from(login).unwrap().record().clone());
+    let options = ClientOptions { token, ..ClientOptions::default() };
+    Program::join(&Client::connect(&ticket_from(login).unwrap(), options).unwrap()).await.unwrap()
+}
+
+#[test]
+fn conditions_schemas_and_reservations_stay_within_the_rights() {
+    let (mut node, runtime) = (Machine::new(), Runtime::new().unwrap());
+    node.init(&[]);
+    let (shop, web) = (login(&node, "shop", "serve:shop."), login(&node, "web", "call:shop.price"));
+    let (server, _entered) = (runtime.block_on(join(&shop)), runtime.enter());
+    server
+        .node()
+        .declare("test", CapabilitySet::builder().tag("gpu.0.vram_gb=48").build().unwrap())
+        .unwrap();
+    let _served = ["refund", "price"].map(|method| {
+        let request = json!({ "properties": { "item": {} } });
+        let service = server.node().service("shop").unary(method, async |_, (): ()| Ok(3));
+        service.describe(method, Description { request, ..Description::default() }).start().unwrap()
+    });
+    let (id, rpc) = (server.node().node_id(), format!("--ticket {web} rpc"));
+    until("the schema", || node.json(&format!("{rpc} ls --field item")).get(0).cloned());
+    assert_eq!(node.json(&format!("{rpc} ls")).as_array().unwrap().len(), 1);
+    assert_eq!(node.json(&format!("{rpc} call shop --where gpu.memory_gb>=40")), 3);
+    assert_eq!(node.cli(&format!("{rpc} call shop --where gpu.memory_gb>=50 --on {id}")).code, 3);
+    assert!(node.cli(&format!("{rpc} show shop.price")).text().contains("item"));
+    let (caller, options) = (runtime.block_on(join(&web)), CallOptions::default());
+    let hidden = runtime.block_on(caller.node().description(id, "shop.refund", &options));
+    assert!(hidden.unwrap_err().to_string().contains("capability_denied"));
+
+    assert_eq!(node.cli(&format!("--ticket {web} reserve shop.gpu -- true")).code, 5);
+    let mut command = node.command(crate::cli::program());
+    command.args([
+        "--ticket",
+        &shop,
+        "reserve",
+        "shop.gpu",
+        "--",
+        "sh",
+        "-c",
+        "echo $$; exec sleep 120",
+    ]);
+    let mut holder = command.stdout(File::create(node.path("pid")).unwrap()).spawn().unwrap();
+    let pid: u32 =
+        until("the turn", || fs::read_to_string(node.path("pid")).ok()?.trim().parse().ok());
+    assert_eq!(node.json("reservations")[0]["resource"], "shop.gpu");
+    node.json("token revoke shop");
+    assert_eq!(until("the end", || holder.try_wait().unwrap()).code(), Some(5));
+    assert!(!fs::exists(format!("/proc/{pid}")).unwrap());
 }

@@ -1,19 +1,19 @@
 //! The command that runs while something is held.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
+mod job;
+mod signals;
+
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use aspen_api::Key;
 use rustix::process::{Pid, Signal, test_kill_process_group};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::job::Job;
-use super::signals::Signals;
-use crate::outcome::Failure;
+use self::job::Job;
+pub use self::signals::Signals;
+use crate::Failure;
 
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
@@ -21,32 +21,15 @@ const GRACE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// A running command, and the process group of everything that it starts.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     group: Pid,
     job: Job,
 }
 
 impl Process {
-    /// Starts a command, and tells it the name, the fencing token and the fence of what is held.
-    pub(super) fn start(
-        program: &OsStr,
-        arguments: &[OsString],
-        name: &Key,
-        (token, fence): (Option<u64>, Option<String>),
-    ) -> Result<Self, Failure> {
-        let mut command = Command::new(program);
-        command.args(arguments);
-        command.env("ASPEN_LOCK", OsStr::from_bytes(name.as_bytes()));
-        // This process may run under another lock.
-        command.env_remove("ASPEN_FENCING_TOKEN").env_remove("ASPEN_FENCE");
-        command.envs(token.map(|token| ("ASPEN_FENCING_TOKEN", token.to_string())));
-        command.envs(fence.map(|fence| ("ASPEN_FENCE", fence)));
-        Self::spawn(command)
-    }
-
     /// Starts a command in a process group of its own.
-    pub(crate) fn spawn(mut command: Command) -> Result<Self, Failure> {
+    pub fn spawn(mut command: Command) -> Result<Self, Failure> {
         let program = command.as_std().get_program().to_owned();
         let failed = |error: std::io::Error| {
             Failure::usage(format!("cannot run {}: {error}", program.display()))
@@ -59,12 +42,12 @@ impl Process {
     }
 
     /// The standard input of the command, if it was to be a pipe.
-    pub(crate) fn take_stdin(&mut self) -> Option<ChildStdin> {
+    pub fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.child.stdin.take()
     }
 
     /// Waits for the end of the command, which gets the signals that this process gets.
-    pub(crate) async fn end(&mut self, signals: &mut Signals) -> Result<u8, Failure> {
+    pub async fn end(&mut self, signals: &mut Signals) -> Result<u8, Failure> {
         loop {
             tokio::select! {
                 status = self.child.wait() => {
@@ -83,7 +66,7 @@ impl Process {
     }
 
     /// Asks the command to end, and kills what is left of it after ten seconds.
-    pub(crate) async fn stop(mut self, signals: &mut Signals) -> Result<u8, Failure> {
+    pub async fn stop(mut self, signals: &mut Signals) -> Result<u8, Failure> {
         let last = Instant::now() + GRACE;
         self.job.send(Signal::TERM);
         // A suspended process does not notice.

@@ -6,16 +6,17 @@ use std::task::Poll;
 use net_node::is_signal_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::outcome::Failure;
+use crate::Failure;
 
 const KINDS: [fn() -> SignalKind; 4] =
     [SignalKind::interrupt, SignalKind::terminate, SignalKind::hangup, SignalKind::quit];
 
 /// Signals that end a process, unless it ignored them when it started, as under `nohup`.
-pub(crate) struct Signals(Vec<(SignalKind, Signal)>);
+pub struct Signals(Vec<(SignalKind, Signal)>);
 
 impl Signals {
-    pub(crate) fn listen() -> Result<Self, Failure> {
+    /// Listens from now on.
+    pub fn listen() -> Result<Self, Failure> {
         let kinds = KINDS.map(|kind| kind()).into_iter().filter(|kind| !is_signal_ignored(*kind));
         let signals = kinds.map(|kind| Ok((kind, signal(kind)?)));
         let signals = signals.collect::<std::io::Result<Vec<_>>>();
@@ -25,7 +26,7 @@ impl Signals {
     }
 
     /// The next signal.
-    pub(crate) async fn next(&mut self) -> SignalKind {
+    pub async fn next(&mut self) -> SignalKind {
         poll_fn(|cx| {
             let has_come = |(kind, signal): &mut (SignalKind, Signal)| {
                 signal.poll_recv(cx).is_ready().then_some(*kind)
@@ -36,7 +37,7 @@ impl Signals {
     }
 
     /// The exit code of a process that the next signal ends, as shells tell it.
-    pub(crate) async fn next_code(&mut self) -> u8 {
+    pub async fn next_code(&mut self) -> u8 {
         128 + self.next().await.as_raw_value() as u8
     }
 }

@@ -34,19 +34,32 @@ pub fn has_room(own: Option<usize>, used: usize, capacity: usize) -> bool {
 pub struct PassHolder<'c> {
     team: Option<&'c str>,
     token: Option<(Origin, ShownToken)>,
+    name: Option<String>,
+}
+
+impl<'c> PassHolder<'c> {
+    /// A caller with the name in its token, for the audit.
+    pub async fn named(site: &Site, caller: &'c Caller) -> Result<Self, ApiError> {
+        let Some(token) = &caller.token else { return Ok(caller.into()) };
+        match (site.check_token)(caller.origin, token.0.clone()).await {
+            Ok(token) => Ok(Self { name: Some(token.holder), ..caller.into() }),
+            Err(error) if site.ports.tokens == crate::TokenPolicy::Required => Err(error),
+            Err(_) => Ok(caller.into()),
+        }
+    }
 }
 
 impl<'c> From<Option<&'c str>> for PassHolder<'c> {
     /// A client of a team, whose pass is too short to follow its token.
     fn from(team: Option<&'c str>) -> Self {
-        Self { team, token: None }
+        Self { team, token: None, name: None }
     }
 }
 
 impl<'c> From<&'c Caller> for PassHolder<'c> {
     fn from(caller: &'c Caller) -> Self {
         let token = caller.token.clone().map(|token| (caller.origin, token));
-        Self { team: caller.team.as_deref(), token }
+        Self { team: caller.team.as_deref(), token, name: None }
     }
 }
 
@@ -54,6 +67,7 @@ impl<'c> From<&'c Caller> for PassHolder<'c> {
 struct Pass<V> {
     team: Option<String>,
     token: Option<(Origin, ShownToken)>,
+    name: Option<String>,
     until: Instant,
     value: V,
 }
@@ -106,7 +120,7 @@ impl<K: Ord, V> Passes<K, V> {
         until: Instant,
         renew: impl FnOnce(Option<V>) -> V,
     ) -> Result<(), ApiError> {
-        let (PassHolder { team, token }, mut state) = (holder.into(), lock(&self.state));
+        let (PassHolder { team, token, name }, mut state) = (holder.into(), lock(&self.state));
         let is_counted = state.passes.get(&client).is_some_and(|old| old.team.as_deref() == team);
         if !is_counted && !state.has_room(team, self.capacity) {
             state.drop_ended();
@@ -127,7 +141,7 @@ impl<K: Ord, V> Passes<K, V> {
         }
         let old = state.passes.remove(&client).filter(|old| old.token == token);
         let value = renew(old.map(|old| old.value));
-        let pass = Pass { team: team.map(str::to_owned), token, until, value };
+        let pass = Pass { team: team.map(str::to_owned), token, name, until, value };
         state.passes.insert(client, pass);
         Ok(())
     }
@@ -161,6 +175,11 @@ impl<K: Ord, V> Passes<K, V> {
     /// The team with which a client was admitted last.
     pub fn team(&self, client: &K) -> Option<String> {
         lock(&self.state).passes.get(client)?.team.clone()
+    }
+
+    /// The name in the token with which a client was admitted last.
+    pub fn name(&self, client: &K) -> Option<String> {
+        lock(&self.state).passes.get(client)?.name.clone()
     }
 
     /// Reads the value of a client. A pass that has ended stays until its place is needed, so the value must

@@ -12,6 +12,7 @@ use net_blobs::{Access, Credentials, StorageOptions, Teams};
 use net_host::health::Monitor;
 use net_host::{Host, HostError, HostOptions, MeshKey};
 use net_node::NodeId;
+use net_reconcile::Audit;
 
 use crate::{counter, health, maintenance};
 
@@ -42,7 +43,7 @@ impl Clients {
         let mesh = site.mesh.clone();
         let admin_key = Box::new(move || MeshKey::of(&mesh).0);
         aspen_blobs::part(site, self.blobs.clone())
-            .and(LogService { clients: self.logs.clone(), admin_key })
+            .and(LogService { site: site.clone(), clients: self.logs.clone(), admin_key })
             .work(self.logs.clone().follow_revocations(site.clone()))
             .tables(&[&aspen_logs::NAMES, &crate::members::LEAVING])
     }
@@ -93,7 +94,9 @@ pub(crate) async fn open(
     };
     let users = clients.blobs.clone();
     let teams: Teams = Arc::new(move |id| users.team(id));
+    let users = clients.blobs.clone();
     let blobs = StorageOptions {
+        audit: Audit::naming(move |id| users.name(id)),
         teams: site.room.has_shares().then_some(teams),
         admission: Arc::new(access),
         is_reserved: Arc::new(is_reserved),
@@ -109,8 +112,15 @@ pub(crate) async fn open(
     let (logs, daemons) = aspen_logs::options(node.store(), id, members, &clients.logs);
     let creators = clients.logs.clone();
     let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
-    let logs = net_redex::StorageOptions { teams: teams.clone(), room: site.room.clone(), ..logs };
-    let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, ..daemons };
+    let users = clients.logs.clone();
+    let audit = Audit::naming(move |id| users.name(id));
+    let logs = net_redex::StorageOptions {
+        audit: audit.clone(),
+        teams: teams.clone(),
+        room: site.room.clone(),
+        ..logs
+    };
+    let daemons = net_daemons::HostOptions { natives: counter::natives(), teams, audit, ..daemons };
     let remains = Some(maintenance::remains(node));
     let options = HostOptions { logs, blobs, daemons, secret: None, remains };
     Host::open(&site.mesh, &site.folder, options).await

@@ -46,6 +46,7 @@ pub(crate) async fn create(
     check_names(world, daemon, new.replicas).await?;
     check_requirements(world, &spec).await?;
     if !spec.output.is_empty() {
+        check_not_system(world, &spec.output)?;
         check_output(world, &spec.output).await?;
         world.log(&spec.output, &spec.team).await?;
     }
@@ -100,6 +101,15 @@ async fn check_requirements(world: &NodeWorld, spec: &Spec) -> DaemonsResult<()>
         tokio::time::sleep(LOOK).await;
     }
     Ok(())
+}
+
+/// Members append the outputs, so in a system log they could have the name of any person.
+fn check_not_system(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
+    let name = world.logs.name_of(output).unwrap_or_else(|| output.to_ascii_lowercase());
+    match name.starts_with("sys/") {
+        true => Err(DaemonsError::Denied(format!("{name} is a system log. Choose another output"))),
+        false => Ok(()),
+    }
 }
 
 /// Refuses a log for outputs that others write.

@@ -54,7 +54,7 @@ pub use dependence::Dependence;
 pub use net_wasm::run_compiler;
 pub use node::Factory;
 pub use protocol::{DaemonInfo, DaemonsError, NewDaemon};
-pub use server::{Audit, DaemonHost, HostOptions};
+pub use server::{DaemonHost, HostOptions};
 
 /// Whether a name of a blob keeps the program or the state of a daemon.
 pub fn is_blob_name(name: &str) -> bool {

@@ -26,7 +26,7 @@ use crate::protocol::{
 use crate::record::{Group, Spec, State};
 use crate::supervisor::Mesh;
 use crate::world::{Events, Fault, Follow, Journal, World};
-use crate::{Admission, Audit, HostOptions, Intent};
+use crate::{Admission, HostOptions, Intent};
 
 /// Bytes of a state that is in the history itself.
 const INLINE_BYTES: usize = 256 << 10;
@@ -67,7 +67,7 @@ pub(crate) struct Parts {
     admission: Option<Admission>,
     pub(crate) teams: Option<net_blobs::Teams>,
     pub(crate) reconciler: Reconciler,
-    pub(crate) audit: Option<Audit>,
+    pub(crate) audit: net_reconcile::Audit,
     pub(crate) objections: Option<net_reconcile::Objections>,
     /// The daemons of this node, once it has begun.
     pub(crate) hosts: OnceLock<Hosts<NodeWorld>>,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use net_node::NodeId;
+use net_reconcile::Failed;
 use net_redex::LogsError;
 use tokio::time::Instant;
 
@@ -37,10 +38,29 @@ pub(crate) async fn check_freeze(world: &NodeWorld) -> DaemonsResult<()> {
     Err(DaemonsError::Denied(format!("{freeze}. End that with `net-mesh ice thaw`")))
 }
 
-fn tell(world: &NodeWorld, caller: NodeId, what: String) {
-    if let Some(audit) = &world.audit {
-        audit(caller, what);
+impl From<&DaemonsError> for Failed {
+    fn from(error: &DaemonsError) -> Self {
+        match error {
+            DaemonsError::NotFound(_) | DaemonsError::Exists(_) | DaemonsError::Invalid(_) => {
+                Self::Invalid
+            }
+            DaemonsError::Denied(_) | DaemonsError::Needed(_) => Self::Denied,
+            DaemonsError::Unavailable(_) => Self::Uncertain,
+        }
     }
+}
+
+/// An order in the words of the audit.
+pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
+    let verb = match order.wish {
+        OrderKind::Create(_) => ["create", "created"],
+        OrderKind::Start => ["start", "started"],
+        OrderKind::Stop => ["stop", "stopped"],
+        OrderKind::Update { .. } => ["update", "updated"],
+        OrderKind::Move { .. } => ["move", "moved"],
+        OrderKind::Scale { .. } => ["scale", "scaled"],
+    };
+    (verb, format!("the daemon {}", &*order.daemon))
 }
 
 /// Writes into the history of a daemon what an operator wants.
@@ -49,7 +69,6 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
     let Order { daemon, wish } = order;
     if let OrderKind::Create(new) = wish {
         create(world, caller, daemon, new).await?;
-        tell(world, caller, format!("created the daemon {}", &**daemon));
         return Ok(());
     }
     exists(world, daemon).await?;
@@ -59,9 +78,9 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
         OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
         OrderKind::Create(_) | OrderKind::Start | OrderKind::Move { .. } => {}
     }
-    let (ask, what) = match wish {
-        OrderKind::Create(_) | OrderKind::Start => (DaemonCommand::Start {}, "started"),
-        OrderKind::Stop => (DaemonCommand::Stop {}, "stopped"),
+    let ask = match wish {
+        OrderKind::Create(_) | OrderKind::Start => DaemonCommand::Start {},
+        OrderKind::Stop => DaemonCommand::Stop {},
         OrderKind::Update { program } => {
             let spec = read_history(world, daemon).await?.spec;
             let spec = spec.ok_or_else(|| DaemonsError::NotFound(daemon.to_string()))?;
@@ -69,20 +88,19 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
             let output = Some(spec.output.as_str()).filter(|log| !log.is_empty());
             of_program(world, caller, &inputs, output)?;
             check(world, caller, program).await?;
-            (DaemonCommand::Program { program: program.clone() }, "updated")
+            DaemonCommand::Program { program: program.clone() }
         }
-        OrderKind::Move { to } => (DaemonCommand::Target { node: Some(*to) }, "moved"),
+        OrderKind::Move { to } => DaemonCommand::Target { node: Some(*to) },
         OrderKind::Scale { replicas, standbys } => {
             let group = read_history(world, daemon).await?.group;
             check_replicas(*replicas)?;
             check_names(world, daemon, *replicas).await?;
             let standbys = standbys.unwrap_or(group.standbys);
             check_standbys(standbys)?;
-            (DaemonCommand::Scale { replicas: *replicas, standbys }, "scaled")
+            DaemonCommand::Scale { replicas: *replicas, standbys }
         }
     };
     operator::ask(world, daemon, ask).await?;
-    tell(world, caller, format!("{what} the daemon {}", &**daemon));
     Ok(())
 }
 
@@ -118,7 +136,7 @@ async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResu
 }
 
 /// Removes a daemon that was stopped, with its replicas.
-pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> DaemonsResult<()> {
+pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     check_freeze(world).await?;
     exists(world, daemon).await?;
     check_first(world, daemon, "rm").await?;
@@ -140,7 +158,6 @@ pub(crate) async fn remove(world: &NodeWorld, caller: NodeId, daemon: &str) -> D
         world.logs.remove(&journal::name(name)).await.map_err(Fault::from)?;
         release(world, name).await?;
     }
-    tell(world, caller, format!("removed the daemon {daemon}"));
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use net_blobs::Blobs;
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, ServeError, Served, Service};
-use net_reconcile::{Objections, Reconciler, Running};
+use net_reconcile::{Audit, Objections, Reconciler, Running};
 use net_redex::Logs;
 use net_types::lock;
 use serde::Serialize;
@@ -20,7 +20,7 @@ use crate::host::Local;
 use crate::hosts::Hosts;
 use crate::leave::{drain, remaining, room};
 use crate::node::{Factory, NodeWorld, native};
-use crate::orders::{check_freeze, exists, grant, remove};
+use crate::orders::{check_freeze, exists, grant, remove, words};
 use crate::protocol::{
     Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain,
     Ensure, GROUPS, HOSTS, Order, SEEN, TAKES,
@@ -63,12 +63,10 @@ pub struct HostOptions {
     /// Tells what operators want of the nodes, and notes what the node does for daemons.
     pub reconciler: Reconciler,
     /// Is told what each node changes about daemons, for an audit.
-    pub audit: Option<Audit>,
+    pub audit: Audit,
     /// Says what would stop or be at risk without the node. While it says anything, a drain must be forced.
     pub objections: Option<Objections>,
 }
-
-pub use net_redex::Audit;
 
 fn refused(error: ServeError) -> DaemonsError {
     DaemonsError::Invalid(error.to_string())
@@ -204,7 +202,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         Ok(doing.map(|local| Assignment { phase: local.phase.to_owned(), reason: local.reason }))
     });
     let service = on(service, world, ("wish", of_order), async |world, caller, order: Order| {
-        grant(&world, caller, &order).await
+        world.audit.record(caller, words(&order), grant(&world, caller, &order)).await
     });
     let service = on(service, world, ("show", of_daemon), async |world, _, daemon: DaemonName| {
         exists(&world, &daemon).await?;
@@ -224,21 +222,27 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
     });
     let service =
         on(service, world, ("remove", of_daemon), async |world, caller, daemon: DaemonName| {
-            remove(&world, caller, &daemon).await
+            let words = (["remove", "removed"], format!("the daemon {}", &*daemon));
+            world.audit.record(caller, words, remove(&world, &daemon)).await
         });
     let served = served.clone();
-    on(service, world, ("drain", of_hosts), move |world, _, request: Drain| {
+    on(service, world, ("drain", of_hosts), move |world, caller, request: Drain| {
         let served = served.clone();
         async move {
             match request {
                 Drain::Check => check_stop(&world).await.map(|()| Vec::new()),
                 Drain::Begin { time_ms, is_forced } => {
-                    check_freeze(&world).await?;
-                    if !is_forced {
-                        check_stop(&world).await?;
-                    }
-                    lock(&served).truncate(1);
-                    drain(&world, Duration::from_millis(time_ms)).await
+                    let force = if is_forced { ", by force" } else { "" };
+                    let words = (["drain", "drained"], format!("{}{force}", world.node.node_id()));
+                    let work = async {
+                        check_freeze(&world).await?;
+                        if !is_forced {
+                            check_stop(&world).await?;
+                        }
+                        lock(&served).truncate(1);
+                        drain(&world, Duration::from_millis(time_ms)).await
+                    };
+                    world.audit.record(caller, words, work).await
                 }
                 Drain::End => {
                     if let Some(hosts) = world.hosts.get() {

@@ -28,8 +28,8 @@ use net_daemons::{DaemonHost, DaemonsError, Factory};
 use net_node::{MeshNode, NodeId, ServeError, ServeHandle, Served};
 use net_operators::Operators;
 pub use net_operators::{MeshKey, RemainingWork};
-use net_reconcile::Reconciler;
-use net_redex::{Audit, LogsError, Storage, claim_new_mesh, mark_new_mesh};
+use net_reconcile::{Audit, Note, NoteSink, Reconciler};
+use net_redex::{LogsError, Storage, claim_new_mesh, mark_new_mesh};
 use net_types::lock;
 use thiserror::Error;
 
@@ -105,21 +105,22 @@ impl Host {
         let reconciler = Reconciler::default();
         // Storage begins its repairs before the node knows what operators want.
         let paused = reconciler.pause();
-        let (reconciled, entry_check) = (reconciler.clone(), Some(Operators::entry_check(mesh)));
+        let entry_check = Some(Operators::entry_check(mesh, logs.audit.holders.is_some()));
         // The audit is written to the logs, so it exists only after them, and they must not keep it alive.
-        let notes = Arc::new(OnceLock::<Weak<dyn Fn(NodeId, String) + Send + Sync>>::new());
+        let notes = Arc::new(OnceLock::<Weak<dyn Fn(Note) + Send + Sync>>::new());
         let late = notes.clone();
-        let audit: Audit = Arc::new(move |by, text| {
-            if let Some(note) = late.get().and_then(Weak::upgrade) {
-                note(by, text);
+        let sink: NoteSink = Arc::new(move |note| {
+            if let Some(sink) = late.get().and_then(Weak::upgrade) {
+                sink(note);
             }
         });
         let logs = net_redex::StorageOptions {
             is_first,
             entry_check,
             authority: Some(Operators::authority(mesh)),
-            audit: Some(audit),
-            reconciler: reconciled,
+            entry_stamp: Some(Operators::entry_stamp(mesh)),
+            audit: Audit { sink: Some(sink.clone()), ..logs.audit },
+            reconciler: reconciler.clone(),
             ..logs
         };
         let logs = Storage::start_with(mesh, folder, logs).await;
@@ -132,18 +133,18 @@ impl Host {
         let (file, objections) =
             (folder.join("conditions"), remains::objections(mesh.node_id(), &monitor));
         let operators = Operators::start(mesh, logs.logs(), &reconciler, file, objections.clone());
-        let audit = daemons.audit.unwrap_or_else(|| operators.notes());
-        let _ = notes.set(Arc::downgrade(&audit));
+        let kept = operators.notes();
+        let _ = notes.set(Arc::downgrade(&kept));
         drop(paused);
-        let blobs = net_blobs::StorageOptions { reconciler: reconciler.clone(), ..blobs };
+        let audit = Audit { sink: Some(sink), ..blobs.audit };
+        let blobs = net_blobs::StorageOptions { audit, reconciler: reconciler.clone(), ..blobs };
         let blobs = BlobStorage::start_with(mesh, &folder.join("blobs"), blobs).await?;
         let cache = daemons.cache.or_else(|| Some(folder.join("modules")));
-        let (audit, objections, reconciled) = (Some(audit), Some(objections), reconciler.clone());
         let daemons = net_daemons::HostOptions {
             cache,
-            audit,
-            objections,
-            reconciler: reconciled,
+            audit: Audit { sink: Some(kept), ..daemons.audit },
+            objections: Some(objections),
+            reconciler: reconciler.clone(),
             ..daemons
         };
         Ok(Self {

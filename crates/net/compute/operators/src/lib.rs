@@ -21,7 +21,7 @@ mod tests;
 mod verdict;
 
 pub use client::{AdminLog, Notes};
-pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Statement};
+pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Stamp, Statement};
 pub use shared::{Operators, RemainingWork, STOPPING};
 pub use state::{Admin, Maintenance, Waiting};
 pub use verdict::{Applied, Author, Refusal, Verdict};

@@ -6,6 +6,8 @@ use core::time::Duration;
 pub const MAX_OPERATORS: usize = 64;
 /// Bytes of an operator's name.
 pub const MAX_OPERATOR_NAME_BYTES: usize = 64;
+/// Bytes of the name in a token that an entry keeps. A freeze names two in one text.
+pub const MAX_HOLDER_BYTES: usize = 256;
 /// Nodes that are cordoned at once, and nodes in maintenance. With what cannot move away from them, 100 MB of
 /// memory on every node in the worst case, and 1 MB usually.
 pub const MAX_NODES_APART: usize = 1_024;

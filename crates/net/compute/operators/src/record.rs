@@ -2,15 +2,17 @@
 //!
 //! The signature covers a key that all nodes of the mesh derive from its secret, so that an entry of one mesh
 //! means nothing in another.
+//!
+//! In a cluster a [`Stamp`] follows the entry. Members write it, and it decides nothing.
 
 use bytes::Bytes;
 use net_crypto::{EntityKeypair, SIGNATURE_BYTES, VerifyError, digest, verify};
 use net_node::MeshNode;
 use net_types::EntityId;
-use net_wire::schema::{DecodeError, Wire};
+use net_wire::schema::{DecodeError, Input, Wire};
 use net_wire::{choice, record};
 
-use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_REMAINING};
+use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_HOLDER_BYTES, MAX_REMAINING};
 
 /// What signatures are for.
 const DOMAIN: &[u8] = b"net-admin-v1";
@@ -32,6 +34,12 @@ record! {
         pub signature: Bytes [SIGNATURE_BYTES],
         /// A [`Statement`]. The signature covers these bytes, which newer programs may write differently.
         pub statement: Bytes [MAX_STATEMENT_BYTES],
+    }
+
+    /// Who has sent an entry, as the member says that has checked the token.
+    pub struct Stamp {
+        /// The name in the token.
+        pub holder: String [MAX_HOLDER_BYTES],
     }
 
     /// What an author says.
@@ -211,6 +219,23 @@ impl Entry {
         let entry = Self::from_newer(event.clone())?;
         let statement = Statement::from_newer(entry.statement.clone())?;
         Ok((entry, statement))
+    }
+
+    /// The event with this entry and the name of its sender.
+    pub(crate) fn stamped(&self, holder: Option<&str>) -> Bytes {
+        let mut event = Vec::new();
+        self.put(&mut event);
+        if let Some(name) = holder {
+            Stamp { holder: name[..name.floor_char_boundary(MAX_HOLDER_BYTES)].to_owned() }
+                .put(&mut event);
+        }
+        event.into()
+    }
+
+    /// The name of an event's sender.
+    pub(crate) fn holder(event: &Bytes) -> Option<String> {
+        let mut input = Input::new(event.clone());
+        Self::take(&mut input).and_then(|_| Stamp::take(&mut input)).ok().map(|stamp| stamp.holder)
     }
 
     pub(crate) fn id(&self, mesh: MeshKey) -> EntryId {

@@ -9,11 +9,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use net_node::MeshNode;
 use net_node::wall_clock;
-use net_reconcile::{Objections, Reconciler};
+use net_reconcile::{Note, NoteSink, Objections, Reconciler};
 use net_redex::{
-    ADMIN_LOG, Audit, Authority, EntryCheck, Logs, LogsError, NOTES_LOG, ReadAuthority, Settings,
+    ADMIN_LOG, Authority, EntryCheck, EntryStamp, Logs, LogsError, NOTES_LOG, ReadAuthority,
+    Settings,
 };
 use net_types::{UnixMillis, lock};
 use net_wire::schema::Wire;
@@ -58,6 +60,9 @@ impl Drop for Operators {
     }
 }
 
+/// A statement of this node, and the name of the client that it has acted for.
+type Said = (Statement, Option<String>);
+
 /// What the tasks share.
 #[derive(Clone)]
 struct SharedState {
@@ -69,14 +74,18 @@ struct SharedState {
     /// When this node was asked about its maintenance, until it has answered.
     asked: watch::Sender<Option<UnixMillis>>,
     /// What this node says for the log of notes and for the admin log, in order.
-    notes: mpsc::Sender<Statement>,
-    reports: mpsc::Sender<Statement>,
+    notes: mpsc::Sender<Said>,
+    reports: mpsc::Sender<Said>,
     /// When it said the last thing.
     last_ms: Arc<Mutex<u64>>,
 }
 
 fn short(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_ADMIN_TEXT_BYTES)].to_owned()
+}
+
+fn verified(event: &Bytes, node: &MeshNode) -> Option<Entry> {
+    Entry::from_newer(event.clone()).ok().filter(|entry| entry.verify(MeshKey::of(node)).is_ok())
 }
 
 impl Operators {
@@ -118,10 +127,19 @@ impl Operators {
     }
 
     /// Accepts only entries with a valid signature for the mesh of a node, also those of newer programs.
-    pub fn entry_check(node: &MeshNode) -> EntryCheck {
+    /// Only a mesh that `has_tokens` accepts names of senders: elsewhere no node has checked them.
+    pub fn entry_check(node: &MeshNode, has_tokens: bool) -> EntryCheck {
         let node = node.clone();
         Arc::new(move |event| {
-            Entry::from_newer(event.clone()).is_ok_and(|it| it.verify(MeshKey::of(&node)).is_ok())
+            verified(event, &node).is_some() && (has_tokens || Entry::holder(event).is_none())
+        })
+    }
+
+    /// Names the sender of each valid entry.
+    pub fn entry_stamp(node: &MeshNode) -> EntryStamp {
+        let node = node.clone();
+        Arc::new(move |event, holder| {
+            verified(event, &node).map_or_else(|| event.clone(), |entry| entry.stamped(holder))
         })
     }
 
@@ -151,15 +169,17 @@ impl Operators {
 
     /// Notes what another node or a program has had this node do, such as `stopped the daemon resize`. Does not
     /// wait.
-    pub fn notes(&self) -> Audit {
+    pub fn notes(&self) -> NoteSink {
         let shared = self.shared.clone();
-        Arc::new(move |by, text| shared.say(Command::Note { by: by.0, text: short(&text) }))
+        Arc::new(move |Note { caller, holder, text }| {
+            shared.say(Command::Note { by: caller.0, text: short(&text) }, holder);
+        })
     }
 }
 
 impl SharedState {
     /// Says something as this node, once the log takes it.
-    fn say(&self, command: Command) {
+    fn say(&self, command: Command, holder: Option<String>) {
         // Others take only what is newer than the last statement.
         let mut last_ms = lock(&self.last_ms);
         *last_ms = wall_clock().0.max(*last_ms + 1);
@@ -167,27 +187,27 @@ impl SharedState {
         let queue =
             if matches!(command, Command::Note { .. }) { &self.notes } else { &self.reports };
         let statement = Statement { at_ms: *last_ms, nonce, node, command };
-        if let Err(error) = queue.try_send(statement) {
+        if let Err(error) = queue.try_send((statement, holder)) {
             tracing::warn!(target: "net::operators", %error, "a note for the audit was dropped");
         }
     }
 
     /// Appends what this node says, in order. Tries again until the log takes it.
-    async fn write(self, log: &str, mut notes: mpsc::Receiver<Statement>) {
-        while let Some(statement) = notes.recv().await {
+    async fn write(self, log: &str, mut notes: mpsc::Receiver<Said>) {
+        while let Some(said) = notes.recv().await {
             let mut backoff = net_types::Backoff::new(PAUSES);
-            while let Err(error) = self.append(log, &statement).await {
+            while let Err(error) = self.append(log, &said).await {
                 tracing::debug!(target: "net::operators", log, %error, "a log takes no notes yet");
                 tokio::time::sleep(backoff.pause()).await;
             }
         }
     }
 
-    async fn append(&self, log: &str, statement: &Statement) -> Result<(), LogsError> {
+    async fn append(&self, log: &str, (statement, holder): &Said) -> Result<(), LogsError> {
         let log = self.logs.open_or_create(log, Settings::default()).await?;
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
         let entry = statement.seal(MeshKey::of(&self.node), self.node.entity_id(), sign);
-        log.append(entry.to_bytes()).await.map(drop)
+        log.append(entry.stamped(holder.as_deref())).await.map(drop)
     }
 
     /// Answers each request for a maintenance of this node.
@@ -202,7 +222,7 @@ impl SharedState {
             };
             let objection = |why: &String| Remaining { what: STOPPING.to_owned(), why: short(why) };
             let objections = objections.iter().take(MAX_REMAINING).map(objection).collect();
-            self.say(Command::Answer { asked_ms: at.0, objections });
+            self.say(Command::Answer { asked_ms: at.0, objections }, None);
             answered = Some(at);
         }
     }
@@ -228,7 +248,7 @@ impl SharedState {
                 what: short(what),
                 why: short(frozen.as_ref().unwrap_or(why)),
             });
-            self.say(Command::Drained { remaining: remaining.collect() });
+            self.say(Command::Drained { remaining: remaining.collect() }, None);
             // It is read here again. Until then, there is nothing new to say.
             let _ = timeout(READ_TIME, due.wait_for(Option::is_none)).await;
         }

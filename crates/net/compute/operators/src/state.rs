@@ -44,6 +44,8 @@ pub struct Waiting {
     pub command: Command,
     /// The key of the first operator.
     signer: EntityId,
+    /// The person with that key.
+    by: String,
     /// Until when it waits.
     pub until: UnixMillis,
 }
@@ -124,7 +126,8 @@ impl Admin {
     pub fn waiting(&self) -> impl Iterator<Item = (EntryId, &Waiting, &str)> {
         self.waiting
             .iter()
-            .filter_map(|(id, waiting)| Some((*id, waiting, self.operator_of(&waiting.signer)?)))
+            .filter(|(_, waiting)| self.operator_of(&waiting.signer).is_some())
+            .map(|(id, waiting)| (*id, waiting, &*waiting.by))
     }
 
     /// What holds at a time after the last event, and when that changes by itself.
@@ -195,14 +198,15 @@ impl Admin {
         // A node may have waited until the log took its note. Other entries have the time of the log.
         let at =
             if statement.command.is_of_node() { now.min(UnixMillis(statement.at_ms)) } else { now };
-        let mut completes = None;
+        let (mut completes, holder) = (None, Entry::holder(event));
+        let person = by.with_holder(holder.as_deref());
         let judged = match entry.verify(self.mesh) {
             Err(_) => Err(Refusal::Signature),
-            Ok(()) => self.judge((id, entry.signer), &statement, now, &mut completes),
+            Ok(()) => self.judge((id, entry.signer, person), &statement, now, &mut completes),
         };
         let by = if judged == Err(Refusal::Signature) { Author::Unknown } else { by };
         let verdict = judged.unwrap_or_else(Verdict::Refused);
-        Some(Applied { id, at, by, node, command: statement.command, completes, verdict })
+        Some(Applied { id, at, by, holder, node, command: statement.command, completes, verdict })
     }
 
     /// Forgets what is over.
@@ -229,10 +233,10 @@ impl Admin {
 
     fn judge(
         &mut self,
-        (id, signer): (EntryId, EntityId),
+        (id, signer, by): (EntryId, EntityId, String),
         statement: &Statement,
         now: UnixMillis,
-        completes: &mut Option<(Author, Command)>,
+        completes: &mut Option<(String, Command)>,
     ) -> Result<Verdict, Refusal> {
         if statement.command.is_of_node() {
             return self.hear(signer, statement, now).map(|()| Verdict::Done);
@@ -257,11 +261,9 @@ impl Admin {
         }
         self.seen.insert(id, now.0.saturating_add(MEMORY_MS));
         if let Command::Sign { entry } = &statement.command {
-            let (command, by) = self.countersign(&signer, entry)?;
-            let author = Author::Operator(by.clone());
-            *completes = Some((author, command.clone()));
-            let second = self.operator_of(&signer).unwrap_or_default();
-            let both = format!("{by} and {second}");
+            let (command, first) = self.countersign(&signer, entry)?;
+            let both = format!("{first} and {by}");
+            *completes = Some((first, command.clone()));
             return self.execute(command, both, now).map(|()| Verdict::Done);
         }
         self.check(&statement.command)?;
@@ -271,13 +273,9 @@ impl Admin {
             }
             let until = after(now, SIGNATURE_TIME.as_millis() as u64);
             let command = statement.command.clone();
-            self.waiting.insert(id, Waiting { command, signer, until });
+            self.waiting.insert(id, Waiting { command, signer, by, until });
             return Ok(Verdict::Waiting);
         }
-        let by = match self.operator_of(&signer) {
-            Some(name) => name.to_owned(),
-            None => format!("node {}", NodeId(statement.node)),
-        };
         self.execute(statement.command.clone(), by, now).map(|()| Verdict::Done)
     }
 
@@ -334,10 +332,10 @@ impl Admin {
         let first = self.operator_of(&waiting.signer).map(str::to_owned);
         match first {
             Some(name) if waiting.signer == *signer => Err(Refusal::SameOperator(name)),
-            Some(name) => {
-                let command = waiting.command.clone();
+            Some(_) => {
+                let signed = (waiting.command.clone(), waiting.by.clone());
                 self.waiting.remove(&id);
-                Ok((command, name))
+                Ok(signed)
             }
             None => {
                 self.waiting.remove(&id);

@@ -385,6 +385,22 @@ fn limits_hold() {
 }
 
 #[test]
+fn a_freeze_names_the_tokens_of_both_operators() {
+    let mut world = World::with(&[1, 2]);
+    let mut sends = |holder: &str, person, command| {
+        let entry = world.entry(person, command);
+        let event = Entry::from_bytes(entry.clone()).unwrap().stamped(Some(holder));
+        assert_eq!(event, [&entry, &[holder.len() as u8][..], holder.as_bytes()].concat());
+        world.take(&event)
+    };
+    let first = sends("eve", 1, freeze());
+    assert!(matches!(refused(&sends("2", 3, freeze())), Refusal::NotOperator(_)));
+    sends("2", 2, Command::Sign { entry: first.id.0.to_vec().into() });
+    let freeze = world.admin.conditions(UnixMillis(START)).0.freeze.unwrap();
+    assert_eq!(freeze.by, "eve (operator 1) and 2");
+}
+
+#[test]
 fn entries_are_pinned() {
     let text = |command: &Command| data_encoding::HEXLOWER.encode(&command.to_bytes());
     assert_eq!(text(&Command::Cordon { node: 300 }), "03ac02");

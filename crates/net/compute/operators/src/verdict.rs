@@ -16,12 +16,14 @@ pub struct Applied {
     pub at: UnixMillis,
     /// Who said it.
     pub by: Author,
+    /// The name in the token of the client that has sent it, or that a node has acted for.
+    pub holder: Option<String>,
     /// The node that said it, or that the author's program was connected to.
     pub node: NodeId,
     /// What was said.
     pub command: Command,
     /// The command that this signature completes, and its author.
-    pub completes: Option<(Author, Command)>,
+    pub completes: Option<(String, Command)>,
     /// Whether it has an effect.
     pub verdict: Verdict,
 }
@@ -35,6 +37,19 @@ pub enum Author {
     Node(NodeId),
     /// The author is unknown, because the signature is wrong.
     Unknown,
+}
+
+impl Author {
+    /// The person behind an entry. Administrators choose the names of operators, so the token's name comes first.
+    pub fn with_holder(&self, holder: Option<&str>) -> String {
+        match (self, holder) {
+            (Self::Operator(name), Some(holder)) if name != holder => {
+                format!("{holder} (operator {name})")
+            }
+            (_, Some(holder)) => holder.to_owned(),
+            (_, None) => self.to_string(),
+        }
+    }
 }
 
 impl fmt::Display for Author {

@@ -97,6 +97,7 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
 /// One line of the audit, and the same as JSON.
 fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     let by = match &entry.by {
+        by if entry.holder.is_some() => by.with_holder(entry.holder.as_deref()),
         Author::Operator(name) => name.clone(),
         Author::Node(node) => printer.title(*node),
         Author::Unknown => "(unknown)".to_owned(),
@@ -119,14 +120,22 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     };
     let node = (entry.by != Author::Unknown).then(|| entry.node.to_string());
     let value = json!({
-        "at_ms": entry.at.0, "operator": operator, "node": node, "what": what,
-        "effect": effect, "reason": reason, "id": entry.id.to_string(),
+        "at_ms": entry.at.0, "name": entry.holder, "operator": operator, "node": node,
+        "what": what, "effect": effect, "reason": reason, "id": entry.id.to_string(),
     });
     (text, printer.with_machines(&value))
 }
 
-/// Whether an entry is of the operator, node or machine that is meant.
+/// The holder of a delegated token has a name such as `alice/ci`, and acts for `alice`.
+fn acts_for(holder: &str, name: &str) -> bool {
+    holder.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether an entry is of the person, operator, node or machine that is meant.
 fn is_by(entry: &Applied, name: &str, printer: &Printer) -> bool {
+    if entry.holder.as_ref().is_some_and(|holder| acts_for(holder, name)) {
+        return true;
+    }
     match &entry.by {
         Author::Operator(operator) => operator == name,
         Author::Unknown => false,
@@ -151,18 +160,13 @@ pub struct Deed {
 }
 
 impl Deed {
-    /// The holder of a delegated token has a name such as `alice/ci`, and acts for `alice`.
-    fn is_by(&self, name: &str) -> bool {
-        self.by.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    }
-
     fn line(&self) -> (String, Value) {
         let Self { at_ms, by, what, is_done } = self;
         let effect = if *is_done { "done" } else { "begun" };
         let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
         let value = json!({
-            "at_ms": at_ms, "operator": Some(by).filter(|by| !by.is_empty()), "node": null, "what": what,
-            "effect": effect, "reason": null, "id": null,
+            "at_ms": at_ms, "name": Some(by).filter(|by| !by.is_empty()), "operator": null, "node": null,
+            "what": what, "effect": effect, "reason": null, "id": null,
         });
         (one_line(&format!("{at}  {name}  {what}  [{effect}]")), value)
     }
@@ -186,7 +190,7 @@ impl Output<'_> {
 
     fn deeds_until(&mut self, at_ms: u64) {
         while let Some(deed) = self.deeds.pop_front_if(|deed| deed.at_ms <= at_ms) {
-            if self.options.who.as_ref().is_none_or(|name| deed.is_by(name)) {
+            if self.options.who.as_ref().is_none_or(|name| acts_for(&deed.by, name)) {
                 self.print(deed.line());
             }
         }

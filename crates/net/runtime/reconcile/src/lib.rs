@@ -2,12 +2,13 @@
 //!
 //! Each system has a [`Task`] that compares the desired state with the actual one. The [`Reconciler`] of a node
 //! runs the tasks, tells them what operators want of the nodes ([`Conditions`]), and keeps the last actions
-//! with their reasons ([`Action`]).
+//! with their reasons ([`Action`]). What callers ask for goes to the [`Audit`].
 //!
 //! Invariant: a task changes something only through [`Reconciler::begin`], which refuses everything while the
 //! mesh is frozen, and while the node is still reading whether it is ([`Reconciler::pause`]).
 
 mod actions;
+mod audit;
 mod conditions;
 
 use std::future::Future;
@@ -21,6 +22,7 @@ use tokio::task::AbortHandle;
 
 use actions::Actions;
 pub use actions::{Action, Outcome};
+pub use audit::{Audit, Failed, Holders, Note, NoteSink};
 pub use conditions::{Conditions, Freeze, Membership, Service};
 
 /// Says what would stop or be at risk without a node, which then declines to be emptied.

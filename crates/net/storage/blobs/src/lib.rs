@@ -21,6 +21,7 @@
 //! its pieces are on disk; a piece that a recorded blob needs is never removed.
 
 mod access;
+mod audit;
 mod blobs;
 mod cache;
 mod catalog;

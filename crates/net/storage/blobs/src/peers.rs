@@ -63,6 +63,7 @@ pub(crate) struct Peers {
     members: Option<Members>,
     /// Tells which nodes get no new copies, and begins what this node does by itself.
     pub(crate) reconciler: Reconciler,
+    pub(crate) audit: net_reconcile::Audit,
     started: Instant,
     away: Mutex<BTreeMap<NodeId, Absence>>,
     pub(crate) known: Mutex<Known>,
@@ -95,6 +96,7 @@ impl Peers {
             teams,
             members,
             reconciler,
+            audit,
             ..
         } = options;
         Self {
@@ -105,6 +107,7 @@ impl Peers {
             catalog,
             credentials,
             servers: Mutex::default(),
+            audit,
             teams,
             members,
             reconciler,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, RpcSender, ServeError, Served, Service};
-use net_reconcile::{Reconciler, Running};
+use net_reconcile::{Audit, Reconciler, Running};
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,7 +32,7 @@ use crate::store::{Store, unix_ms};
 use crate::totals::{ROSTER, Totals};
 use crate::{
     Access, Admission, BlobError, BlobHash, Collected, Inventory, Members, Reserved, Teams, Usage,
-    gateway, scrub,
+    audit, gateway, scrub,
 };
 
 /// Time between two steps of a copy.
@@ -83,6 +83,8 @@ pub struct StorageOptions {
     pub key: Option<crate::BlobKey>,
     /// Runs what the node does for blobs without being asked.
     pub reconciler: Reconciler,
+    /// Notes what callers delete, and their policies.
+    pub audit: Audit,
 }
 
 impl Default for StorageOptions {
@@ -100,6 +102,7 @@ impl Default for StorageOptions {
             cache_bytes: None,
             is_steady: true,
             key: None,
+            audit: Audit::default(),
             reconciler: Reconciler::default(),
         }
     }
@@ -229,6 +232,35 @@ where
     })
 }
 
+/// Adds a method that needs [`Access::Manage`], and that the audit shows.
+fn on_change<Q, A, F>(
+    service: Service,
+    peers: &Arc<Peers>,
+    (method, words): (&str, fn(&Q) -> audit::Words),
+    work: impl Fn(Arc<Peers>, NodeId, Q) -> F + Send + Sync + 'static,
+) -> Service
+where
+    Q: DeserializeOwned + Send + 'static,
+    A: Serialize + Send + 'static,
+    F: Future<Output = BlobResult<A>> + Send + 'static,
+{
+    let peers = peers.clone();
+    service.unary(method, move |context: CallContext, request: Q| {
+        let (peers, caller) = (peers.clone(), context.peer);
+        // The node's own sweeps would push everything else out of the audit.
+        let words = words(&request).filter(|_| caller != peers.own());
+        let work =
+            peers.admit(caller, Access::Manage).map(|()| work(peers.clone(), caller, request));
+        async move {
+            Ok::<BlobResult<A>, RpcFailure>(match (work, words) {
+                (Ok(work), Some(words)) => peers.audit.record(caller, words, work).await,
+                (Ok(work), None) => work.await,
+                (Err(error), _) => Err(error),
+            })
+        }
+    })
+}
+
 /// What a node answers about itself.
 fn local(service: Service, peers: &Arc<Peers>) -> Service {
     let putting = peers.clone();
@@ -267,7 +299,7 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         Ok(())
     });
     let service =
-        on(service, peers, ("collect", Access::Manage), async |peers, collect: Collect| {
+        on(service, peers, ("collect", Access::Member), async |peers, collect: Collect| {
             peers.store.run(move |store| store.collect(collect, unix_ms())).await
         });
     // The caller has digests with this fingerprint. Only different ones are sent.
@@ -317,13 +349,16 @@ fn managing(service: Service, peers: &Arc<Peers>) -> Service {
     let service = on(service, peers, ("policies", Access::Manage), async |peers, (): ()| {
         Ok(gateway::policies(&peers).await)
     });
+    let service = on_change(
+        service,
+        peers,
+        ("set-policy", audit::set_policy),
+        async |peers, _, set: SetPolicy| gateway::set_policy(&peers, set).await,
+    );
     let service =
-        on(service, peers, ("set-policy", Access::Manage), async |peers, set: SetPolicy| {
-            gateway::set_policy(&peers, set).await
+        on_change(service, peers, ("forget-all", audit::forget), async |peers, _, node: u64| {
+            gateway::forget_node(&peers, NodeId(node)).await
         });
-    let service = on(service, peers, ("forget-all", Access::Manage), async |peers, node: u64| {
-        gateway::forget_node(&peers, NodeId(node)).await
-    });
     on(service, peers, ("locations", Access::Manage), async |peers, (): ()| {
         let nodes = peers.topology().nodes.into_iter();
         Ok(nodes
@@ -347,19 +382,20 @@ fn routed(service: Service, peers: &Arc<Peers>) -> Service {
         on(service, peers, ("lost", Access::Read), async |peers, blobs: Vec<BlobHash>| {
             crate::dataset::lost(&peers, blobs).await
         });
-    let releasing = peers.clone();
-    let service = service.unary("release-all", move |context: CallContext, release: Release| {
-        let (peers, caller) = (releasing.clone(), context.peer);
-        let work = async move {
-            peers.admit(caller, Access::Manage)?;
-            gateway::release(&peers, caller, release).await
-        };
-        async move { Ok::<_, RpcFailure>(work.await) }
-    });
-    let service =
-        on(service, peers, ("collect-all", Access::Manage), async |peers, collect: Collect| {
+    let service = on_change(
+        service,
+        peers,
+        ("release-all", audit::release),
+        async |peers, caller, release: Release| gateway::release(&peers, caller, release).await,
+    );
+    let service = on_change(
+        service,
+        peers,
+        ("collect-all", audit::collect),
+        async |peers, _, collect: Collect| {
             Ok::<NodeResults<Collected>, _>(peers.ask_all("collect", &collect).await)
-        });
+        },
+    );
     let service = on(service, peers, ("usage-all", Access::Manage), async |peers, (): ()| {
         Ok::<NodeResults<Usage>, _>(gateway::usage(&peers).await)
     });

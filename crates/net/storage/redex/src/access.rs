@@ -7,7 +7,7 @@ use net_node::NodeId;
 
 use crate::logs::name_of;
 use crate::protocol::LogsResult;
-use crate::{Logs, LogsError};
+use crate::{EntryStamp, Logs, LogsError};
 
 /// What another node wants to do with a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +49,7 @@ pub type Members = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 pub(crate) struct Guard {
     pub(crate) admission: Option<Admission>,
     pub(crate) teams: Option<net_disk::Teams>,
+    pub(crate) entry_stamp: Option<EntryStamp>,
     pub(crate) logs: Logs,
 }
 
@@ -67,6 +68,20 @@ impl Guard {
         match admission(caller, want) {
             true => Ok(()),
             false => Err(LogsError::Denied(format!("the node {caller} may not {want}"))),
+        }
+    }
+
+    /// Whether the members are known, and a caller is none of them.
+    pub(crate) fn is_client(&self, caller: NodeId) -> bool {
+        self.logs.members.as_ref().is_some_and(|members| !members().contains(&caller))
+    }
+
+    /// Checks a caller that changes one replica. No client may, since that would bypass the audit.
+    pub(crate) fn check_replica(&self, caller: NodeId) -> LogsResult<()> {
+        self.check(caller, Intent::Store)?;
+        match self.admission.is_some() && self.is_client(caller) {
+            true => Err(LogsError::Denied("only members change single replicas".to_owned())),
+            false => Ok(()),
         }
     }
 

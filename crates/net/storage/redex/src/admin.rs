@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net_node::NodeId;
-use net_reconcile::Freeze;
+use net_reconcile::{Failed, Freeze};
 
 use crate::limits::{MAX_NOTES, MAX_NOTES_BYTES};
 use crate::names::{Change, NAMES, Names};
-use crate::protocol::LogsResult;
+use crate::protocol::{Append, LogsResult};
 use crate::{Log, Logs, LogsError, Manifest, Settings};
 
 /// The log of what operators command. It keeps all events, because its readers need all of them.
@@ -23,6 +23,9 @@ pub(crate) const HISTORIES: &str = "daemon/";
 
 /// Says whether an event is a valid entry for [`ADMIN_LOG`] or [`NOTES_LOG`].
 pub type EntryCheck = Arc<dyn Fn(&Bytes) -> bool + Send + Sync>;
+/// Gives such an entry the name in its sender's token, in place of any name that it has. Other events stay as
+/// they are.
+pub type EntryStamp = Arc<dyn Fn(&Bytes, Option<&str>) -> Bytes + Send + Sync>;
 
 /// What [`ADMIN_LOG`] says about who may change a mesh.
 #[derive(Clone, Debug, Default)]
@@ -36,8 +39,16 @@ pub struct Authority {
 /// Reads [`ADMIN_LOG`] to its end.
 pub type ReadAuthority =
     Arc<dyn Fn(Logs) -> BoxFuture<'static, Result<Authority, LogsError>> + Send + Sync>;
-/// Notes for the audit what a node has had this one do.
-pub type Audit = Arc<dyn Fn(NodeId, String) + Send + Sync>;
+
+impl From<&LogsError> for Failed {
+    fn from(error: &LogsError) -> Self {
+        match error {
+            LogsError::NotFound { .. } | LogsError::Settings(_) => Self::Invalid,
+            LogsError::Denied(_) => Self::Denied,
+            _ => Self::Uncertain,
+        }
+    }
+}
 
 fn denied(what: &str, name: &str) -> LogsError {
     LogsError::Denied(format!("cannot {what} {name}: the mesh maintains this log itself"))
@@ -103,17 +114,32 @@ impl Logs {
         work: impl Future<Output = LogsResult<T>>,
     ) -> LogsResult<T> {
         let name = self.name_of(log).unwrap_or_else(|| log.to_owned());
-        let [wish, deed] = verb.map(|verb| format!("{verb} the log {name}{rest}"));
-        let done = work.await;
-        let text = match &done {
-            Ok(_) => deed,
-            Err(LogsError::NotFound { .. } | LogsError::Settings(_)) => return done,
-            Err(LogsError::Denied(_)) => format!("was not allowed to {wish}"),
-            // It may have happened in part.
-            Err(_) => format!("tried to {wish}: it failed, or gave no answer"),
-        };
-        self.audit.iter().for_each(|audit| audit(caller, text.clone()));
-        done
+        self.audit.record(caller, (verb, format!("the log {name}{rest}")), work).await
+    }
+
+    /// Names the client in the entries that it appends to the logs of operators.
+    pub(crate) async fn stamp(
+        &self,
+        client: NodeId,
+        append: &mut Append,
+        stamp: &EntryStamp,
+    ) -> LogsResult<()> {
+        if append.is_import && self.name_of(&append.log_id).is_none() {
+            // This waits for the newest list.
+            self.is_listed(&append.log).await?;
+        }
+        // The name in the request proves nothing, so an unknown id may be that of a system log.
+        if self.name_of(&append.log_id).is_some_and(|name| !is_system(&name)) {
+            return Ok(());
+        }
+        if append.is_import {
+            let text =
+                format!("cannot import into {}: it is a system log, or was removed", append.log);
+            return Err(LogsError::Denied(text));
+        }
+        let holder = self.audit.holder(client);
+        append.events.iter_mut().for_each(|event| *event = stamp(event, holder.as_deref()));
+        Ok(())
     }
 
     /// Refuses a client that wants to change a log which only nodes write: the list of names, or the history of

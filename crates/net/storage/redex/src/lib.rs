@@ -63,7 +63,7 @@ mod usage;
 mod wish;
 
 pub use access::{Admission, Intent, Members, Use};
-pub use admin::{ADMIN_LOG, Audit, Authority, EntryCheck, NOTES_LOG, ReadAuthority};
+pub use admin::{ADMIN_LOG, Authority, EntryCheck, EntryStamp, NOTES_LOG, ReadAuthority};
 pub use copy::{Entries, Entry};
 pub use dataset::NO_LEADER;
 pub use error::LogsError;

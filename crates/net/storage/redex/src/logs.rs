@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use net_node::{ChannelName, Client, MeshNode, NodeId, RpcError, sort_by_rank};
-use net_reconcile::Reconciler;
+use net_reconcile::{Audit, Reconciler};
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -30,7 +30,7 @@ use crate::protocol::{
 use crate::registry::Registry;
 use crate::routing::{Known, Retry, Seen, ToLeader};
 use crate::store::{Store, id_bytes};
-use crate::{Audit, Gate, Log, LogsError, Members, ReadAuthority, Settings, StorageOptions, admin};
+use crate::{Gate, Log, LogsError, Members, ReadAuthority, Settings, StorageOptions, admin};
 
 /// Time that a log has to take an event, elections included, unless a program says otherwise.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -63,7 +63,7 @@ pub struct Logs {
     /// See [`StorageOptions::authority`].
     pub(crate) authority: Option<ReadAuthority>,
     /// See [`StorageOptions::audit`].
-    pub(crate) audit: Option<Audit>,
+    pub(crate) audit: Audit,
     /// The team that new logs count for.
     team: Option<Arc<str>>,
     /// Nodes of those that were waited for in vain.
@@ -102,7 +102,7 @@ impl Logs {
             members: None,
             reconciler: Reconciler::default(),
             authority: None,
-            audit: None,
+            audit: Audit::default(),
             team: None,
             absent: Arc::default(),
             started: Instant::now(),

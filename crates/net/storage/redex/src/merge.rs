@@ -163,7 +163,9 @@ impl Logs {
             let entered: Vec<Listed> = logs.iter().filter(|log| !loses(log)).cloned().collect();
             let text = format!("merged a list of {} logs into this mesh", logs.len());
             self.decide(registry, WHAT, &Change::Merged { lists, logs: entered }).await?;
-            self.audit.iter().filter(|_| is_change).for_each(|note| note(caller, text.clone()));
+            if is_change {
+                self.audit.note(caller, text);
+            }
         }
         Ok(logs.iter().filter(loses).map(|log| log.name.clone()).collect())
     }

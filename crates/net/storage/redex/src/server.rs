@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use net_disk::{Room, Teams};
 use net_node::{MeshNode, ServeError, Served};
-use net_reconcile::{Reconciler, Running};
+use net_reconcile::{Audit, Reconciler, Running};
 use net_types::lock;
 use prometheus::core::Collector;
 use tokio::task::AbortHandle;
@@ -20,8 +20,8 @@ use crate::registry::Registry;
 use crate::store::{Store, scrub};
 use crate::tend::Maintainer;
 use crate::{
-    Admission, Audit, EntryCheck, LedLog, LogsError, Manifest, Members, NameStore, ReadAuthority,
-    services,
+    Admission, EntryCheck, EntryStamp, LedLog, LogsError, Manifest, Members, NameStore,
+    ReadAuthority, services,
 };
 
 /// Time after which a machine that is gone counts as lost.
@@ -57,10 +57,12 @@ pub struct StorageOptions {
     pub names: Option<Arc<dyn NameStore>>,
     /// Checks events for the logs of operators before they are appended. By default, all are valid.
     pub entry_check: Option<EntryCheck>,
+    /// Names the sender of such events, if it is none of the `members`.
+    pub entry_stamp: Option<EntryStamp>,
     /// Tells whether operators forbid a merge of two lists. By default, a mesh has no operators.
     pub authority: Option<ReadAuthority>,
-    /// Notes merges for the audit.
-    pub audit: Option<Audit>,
+    /// Notes what callers change.
+    pub audit: Audit,
     /// Whether the caller has locked the data folder.
     pub has_lock: bool,
     /// Runs what the node does for logs without being asked.
@@ -80,8 +82,9 @@ impl Default for StorageOptions {
             members: None,
             names: None,
             entry_check: None,
+            entry_stamp: None,
             authority: None,
-            audit: None,
+            audit: Audit::default(),
             has_lock: false,
             reconciler: Reconciler::default(),
         }
@@ -138,6 +141,7 @@ impl Storage {
         let guard = Guard {
             admission: options.admission.clone(),
             teams: options.teams.clone(),
+            entry_stamp: options.entry_stamp.clone(),
             logs: logs.clone(),
         };
         let served = services::start(node, &store, guard, options.is_steady).map_err(refused)?;

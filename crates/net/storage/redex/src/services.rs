@@ -49,7 +49,7 @@ pub(crate) fn start(
 ) -> Result<Vec<Served>, ServeError> {
     let parts = Arc::new(Parts { store: store.clone(), guard });
     let hold = |service, method| {
-        on(service, &parts, method, of_members, async |parts, caller, hold: HostReplica| {
+        on(service, &parts, method, of_replicas, async |parts, caller, hold: HostReplica| {
             parts.logs().follow_list_of(caller, &hold.manifest).await?;
             if parts.logs().registry.as_ref().is_some_and(|it| !it.may_hold(&hold.manifest)) {
                 let text = format!("the node {} follows another list of logs", parts.store.own());
@@ -73,6 +73,11 @@ pub(crate) fn start(
 /// The check of what only nodes do that store logs together.
 fn of_members<Q>(guard: &Guard, caller: NodeId, _: &Q) -> LogsResult<()> {
     guard.check(caller, Intent::Store)
+}
+
+/// The same for changes of one replica.
+fn of_replicas<Q>(guard: &Guard, caller: NodeId, _: &Q) -> LogsResult<()> {
+    guard.check_replica(caller)
 }
 
 /// Adds a method with one answer, for callers that pass a check.
@@ -120,11 +125,18 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
             guard.check_id(caller, &append.log_id, Use::Append)?;
             guard.logs.check_client("append to", &append.log_id)
         }
-        false => guard.check(caller, Intent::Store),
+        false => guard.check_replica(caller),
     };
-    let service = on(service, parts, "append", append, async |parts, _, append: Append| {
-        gateway::append(&parts.store, parts.logs(), append).await
-    });
+    let service =
+        on(service, parts, "append", append, async |parts, caller, mut append: Append| {
+            if let Some(stamp) = &parts.guard.entry_stamp
+                && append.is_routed
+                && parts.guard.is_client(caller)
+            {
+                parts.logs().stamp(caller, &mut append, stamp).await?;
+            }
+            gateway::append(&parts.store, parts.logs(), append).await
+        });
     let command = |guard: &Guard, caller, command: &Command| match command {
         Command::Create { log, .. } => guard.check(caller, Intent::Log(Use::Append, log)),
         Command::Remove { log } | Command::Trim { log, .. } | Command::SetReplicas { log, .. } => {
@@ -205,10 +217,10 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
     let service = on(service, parts, "list", of_members, async |parts, _, after: String| {
         apart(move || list(&parts.store, &after)).await
     });
-    let service = on(service, parts, "remove", of_members, async |parts, _, id: String| {
+    let service = on(service, parts, "remove", of_replicas, async |parts, _, id: String| {
         parts.store.remove(&id).await
     });
-    let service = on(service, parts, "trim", of_members, async |parts, _, trim: Trim| {
+    let service = on(service, parts, "trim", of_replicas, async |parts, _, trim: Trim| {
         parts.store.find(&trim.log, &trim.log_id)?.running()?.trim(trim.before).await
     });
     let service = on(service, parts, "end", of_members, async |parts, _, id: String| {
@@ -221,19 +233,19 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
         parts.logs().merge(NodeId(it.0), it.1).await
     });
     let service =
-        on(service, parts, "take-over", of_members, async |parts, caller, it: Takeover| {
+        on(service, parts, "take-over", of_replicas, async |parts, caller, it: Takeover| {
             parts.logs().take_over(caller, it).await
         });
-    let service = on(service, parts, "replace-list", of_members, async |parts, _, new: Home| {
+    let service = on(service, parts, "replace-list", of_replicas, async |parts, _, new: Home| {
         parts.logs().replace_list(new).await
     });
-    let service = on(service, parts, GREET, of_members, async |parts, caller, it: Greeting| {
+    let service = on(service, parts, GREET, of_replicas, async |parts, caller, it: Greeting| {
         parts.store.answer(caller, it).await
     });
     let alone = async |parts: Arc<Parts>, _, id: String| {
         parts.store.find("", &id)?.running()?.continue_alone().await
     };
-    let service = on(service, parts, "continue-alone", of_members, alone);
+    let service = on(service, parts, "continue-alone", of_replicas, alone);
     let service = on(service, parts, "entries", of_members, async |parts, _, it: Entries| {
         parts.store.entries(it).await
     });
@@ -245,7 +257,7 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
             async move {
                 // The end of the answers tells the peer that the stream is over.
                 let _answers = answers;
-                if parts.guard.check(context.peer, Intent::Store).is_err() {
+                if parts.guard.check_replica(context.peer).is_err() {
                     return Ok(());
                 }
                 let first = frames.next().await.and_then(Result::ok);
@@ -259,7 +271,7 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
                 {
                     // A node that is removed meanwhile must not go on leading.
                     if checked.elapsed() >= RECHECK {
-                        if parts.guard.check(context.peer, Intent::Store).is_err() {
+                        if parts.guard.check_replica(context.peer).is_err() {
                             break;
                         }
                         checked = Instant::now();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aspen_api::cluster::Done;
 use aspen_api::service::Caller;
 use aspen_api::{Action, ApiError, Kind, Needs, Over, family, numbers, record, request};
-use aspen_part::{Passes, Site};
+use aspen_part::{PassHolder, Passes, Site};
 use net_blobs::{Access, BlobHash};
 use net_node::NodeId;
 use tokio::time::Instant;
@@ -64,6 +64,7 @@ request! {
     reply: Released;
     kind: |_| Kind::Once;
     needs: |_| needs(Rights::Manage);
+    audit: |_| "release the blobs that no row needs".to_owned();
 
     /// Begins, renews or ends a hold, which keeps a blob from being released until its row is written.
     pub struct HoldBlob {
@@ -118,14 +119,15 @@ struct Grants {
 
 impl Clients {
     /// Lets a node in. `AT_CAPACITY` while too many others are.
-    pub(crate) fn admit(
+    pub(crate) async fn admit(
         &self,
+        site: &Site,
         node: NodeId,
         access: Access,
         caller: &Caller,
     ) -> Result<Opened, ApiError> {
         let until = Instant::now() + GRANT;
-        self.0.admit(node, caller, until, |old| {
+        self.0.admit(node, PassHolder::named(site, caller).await?, until, |old| {
             let mut grants = old.unwrap_or_default();
             grants.until.insert(access, until);
             if access >= Access::Write {
@@ -139,6 +141,11 @@ impl Clients {
     /// Ends the access of clients whose tokens are revoked.
     pub(crate) async fn follow_revocations(self, site: Site) {
         self.0.follow_revocations(&site).await;
+    }
+
+    /// The name in the token that a node has shown last.
+    pub fn name(&self, node: NodeId) -> Option<String> {
+        self.0.name(&node)
     }
 
     /// What a node may do.

@@ -57,7 +57,9 @@ async fn open(
         tokio::time::sleep(FULL_DELAY).await;
     }
     match caller.origin {
-        Origin::Mesh(entity) => clients.admit(entity.node_id(), request.rights.into(), &caller),
+        Origin::Mesh(entity) => {
+            clients.admit(site, entity.node_id(), request.rights.into(), &caller).await
+        }
         Origin::Process | Origin::Door(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use blobs"))
         }

@@ -175,6 +175,11 @@ impl Clients {
         self.0.team(&node)
     }
 
+    /// The name in the token that a node has shown last.
+    pub fn name(&self, node: NodeId) -> Option<String> {
+        self.0.name(&node)
+    }
+
     /// Whether a node may do everything.
     pub fn may_operate(&self, node: NodeId) -> bool {
         self.may(node, |_| false)

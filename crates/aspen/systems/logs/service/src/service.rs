@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, family};
+use aspen_part::{PassHolder, Site};
 
 use crate::{AdminKey, Clients, GetAdminKey, OpenLogs, Opened};
 
 /// Gives clients access to logs and daemons.
 pub struct LogService {
+    /// The node.
+    pub site: Site,
     /// The clients that it lets in.
     pub clients: Clients,
     /// Gives the key of [`GetAdminKey`].
@@ -21,22 +24,22 @@ impl Service for LogService {
     }
 
     fn routes(self: Arc<Self>) -> Routes {
-        Routes::default().on(&Arc::new(self.clients.clone()), open).on(
-            &self,
-            |service, _, _: GetAdminKey| async move {
-                Ok(AdminKey { key: (service.admin_key)().to_vec() })
-            },
-        )
+        Routes::default().on(&self, open).on(&self, |service, _, _: GetAdminKey| async move {
+            Ok(AdminKey { key: (service.admin_key)().to_vec() })
+        })
     }
 }
 
 async fn open(
-    clients: Arc<Clients>,
+    service: Arc<LogService>,
     caller: Caller,
     request: OpenLogs,
 ) -> Result<Opened, ApiError> {
     match caller.origin {
-        Origin::Mesh(entity) => clients.admit(entity.node_id(), &caller, request.wants),
+        Origin::Mesh(entity) => {
+            let holder = PassHolder::named(&service.site, &caller).await?;
+            service.clients.admit(entity.node_id(), holder, request.wants)
+        }
         Origin::Process | Origin::Door(_) => {
             Err(ApiError::new(ErrorCode::InvalidRequest, "only nodes of the mesh use logs"))
         }

@@ -279,6 +279,14 @@ fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
     node.is_voter && !node.is_leader
 }
 
+/// Refuses a data folder of an older version, and changes nothing.
+pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
+    match aspen_cluster::has_older_rows(folder) || net_redex::has_older_logs(folder) {
+        true => Err(RunError::OlderFolder { path: folder.display().to_string() }),
+        false => Ok(()),
+    }
+}
+
 /// Locks the data folder, and reads or creates the node's identity.
 fn open_folder(
     settings: &Settings,
@@ -289,9 +297,7 @@ fn open_folder(
     if settings.is_existing {
         Identity::ensure_exists(folder)?;
     }
-    if net_redex::has_older_logs(folder) {
-        return Err(RunError::OlderLogs { path: path() });
-    }
+    ensure_readable(folder)?;
     let disk = FsDisk::open(folder).map_err(|source| RunError::Folder { path: path(), source })?;
     let lock =
         FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;

@@ -52,9 +52,7 @@ pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
     let folder = arguments.data_dir;
     let path = || folder.display().to_string();
     Identity::ensure_exists(&folder)?;
-    if net_redex::has_older_logs(&folder) {
-        return Err(RunError::OlderLogs { path: path() });
-    }
+    crate::parts::ensure_readable(&folder)?;
     let disk = FsDisk::open(&folder).map_err(|source| RunError::Folder { path: path(), source })?;
     let _lock =
         FolderLock::acquire(&folder).map_err(|source| RunError::Locked { path: path(), source })?;

@@ -30,13 +30,13 @@ pub(crate) enum RunError {
     /// Another process has it, or that cannot be found out.
     #[error("data folder {path}: {source}")]
     Locked { path: String, source: LockError },
-    /// It has logs that this version cannot read.
+    /// It has rows or logs that this version cannot read.
     #[error(
         "data folder {path}: an older version wrote it, and this version cannot read it. Keep the \
          folder: it has all keys and secrets, and the older program still runs on it. Start this version with a new \
          --data-dir, and copy the data with `aspen-cli`"
     )]
-    OlderLogs { path: String },
+    OlderFolder { path: String },
     /// The identity cannot be used.
     #[error("data folder: {0}")]
     Identity(#[from] IdentityError),
@@ -168,7 +168,7 @@ impl RunError {
             | Self::Setup(_)
             | Self::Unfinished(_)
             | Self::Unconfirmed
-            | Self::OlderLogs { .. }
+            | Self::OlderFolder { .. }
             | Self::Ended(_)
             | Self::Tables(_)
             | Self::Signal(_) => "",

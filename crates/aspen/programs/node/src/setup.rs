@@ -103,6 +103,7 @@ pub(crate) async fn init() -> Result<Setup, RunError> {
     let flags = typed()?;
     let layout = Layout::of(&flags)?;
     let (folder, shown) = (&layout.data, layout.data.display());
+    crate::parts::ensure_readable(folder)?;
     let has_started = Identity::has_started(folder)?;
     let is_complete =
         has_started && layout.settings(&layout.file).is_ok_and(|it| it.tokens.is_required);

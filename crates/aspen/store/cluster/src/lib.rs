@@ -28,6 +28,7 @@ mod testing;
 mod types;
 
 pub use aspen_kv::HistoryPolicy;
+pub use member_file::has_older_rows;
 pub use net::{
     MeshTransport, Refused, Transport, TransportError, TransportFuture, decode_anything,
 };

@@ -1,12 +1,13 @@
 //! The file `member` of a data folder: whose folder it is, and what ties its parts together.
 //!
 //! ```text
-//! magic "ASPENMBR" · version u32 = 2 · record · CRC-32 of everything before it
+//! magic "ASPENMBR" · version u32 = 3 · record · CRC-32 of everything before it
 //! ```
 //!
 //! Invariant: the file is replaced as a whole, and is durable once [`MemberFile::write`] returns.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use aspen_api::codec::{DecodeError, Input, Wire};
@@ -18,13 +19,13 @@ use net_types::{EntityId, lock, lock_for_disk};
 
 use crate::net::KnownStart;
 use crate::runtime::random;
+use crate::snapshot::ROWS_VERSION;
 
 /// Its name.
 pub(crate) const NAME: &str = "member";
 /// A member file that is still being written.
 const UNFINISHED: &str = "member.new";
 const MAGIC: [u8; 8] = *b"ASPENMBR";
-const VERSION: u32 = 2;
 
 record! {
     /// What the file says.
@@ -68,7 +69,7 @@ impl MemberRecord {
 
 fn encode(record: &MemberRecord) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    out.extend_from_slice(&VERSION.to_le_bytes());
+    out.extend_from_slice(&ROWS_VERSION.to_le_bytes());
     record.put(&mut out);
     let crc = crc32fast::hash(&out);
     out.extend_from_slice(&crc.to_le_bytes());
@@ -85,12 +86,19 @@ fn decode(bytes: Bytes) -> Result<MemberRecord, DecodeError> {
         return Err(DecodeError::BadValue("magic"));
     }
     let version = u32::from_le_bytes(input.array()?);
-    if version != VERSION {
+    if version != ROWS_VERSION {
         return Err(DecodeError::UnknownVersion(u8::try_from(version).unwrap_or(u8::MAX)));
     }
     let record = MemberRecord::take(&mut input)?;
     input.finish()?;
     Ok(record)
+}
+
+/// Whether a data folder has rows that this version no longer reads. Changes no file.
+pub fn has_older_rows(folder: &Path) -> bool {
+    // The start reports a file that cannot be read.
+    let read = std::fs::read(folder.join(NAME)).map(|bytes| decode(bytes.into()));
+    matches!(read, Ok(Err(DecodeError::UnknownVersion(found))) if u32::from(found) < ROWS_VERSION)
 }
 
 /// The number of a cluster that begins; clusters of one secret are told apart by it.
@@ -179,7 +187,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520200000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 0a"
+            "415350454e4d42520300000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 0a"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

@@ -158,3 +158,21 @@ fn refused(folder: &Path, top: u32) -> String {
     assert_eq!(output.status.code(), Some(1));
     String::from_utf8(output.stderr).unwrap()
 }
+
+#[test]
+fn a_folder_with_older_rows_is_refused_and_stays_as_it_is() {
+    let folder = TempDir::new().unwrap();
+    // The magic, version 2 and the checksum.
+    std::fs::write(folder.path().join("member"), b"ASPENMBR\x02\0\0\0\xf4\x7d\xdf\xaf").unwrap();
+    for verb in [None, Some("init")] {
+        let mut node = program();
+        node.args(verb).arg("--data-dir").arg(folder.path());
+        let ran = crate::ran::Ran::finish(node, b"");
+        assert!(
+            ran.code != 0 && ran.stderr.contains("an older version wrote it"),
+            "{}",
+            ran.stderr
+        );
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+}

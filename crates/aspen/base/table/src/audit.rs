@@ -2,7 +2,7 @@
 //!
 //! The lines are rows, and no events of a log: only the store is sure to work while the members change.
 
-use aspen_api::record;
+use aspen_api::{numbers, record};
 
 use crate::{Column, Hex, Table};
 
@@ -10,6 +10,29 @@ use crate::{Column, Hex, Table};
 const BY_BYTES: usize = 1_024;
 /// Bytes of [`AuditLine::what`].
 const WHAT_BYTES: usize = 4_096;
+
+numbers! {
+    /// What has become of a request.
+    pub enum AuditEffect {
+        /// It still runs, or was cut off and may have had an effect.
+        Begun = 0,
+        /// It has succeeded.
+        Done = 1,
+        /// Its caller got an error.
+        Failed = 2,
+    }
+}
+
+impl AuditEffect {
+    /// The word that people read.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Begun => "begun",
+            Self::Done => "done",
+            Self::Failed => "failed",
+        }
+    }
+}
 
 record! {
     /// Something that a node has begun for a caller.
@@ -20,8 +43,8 @@ record! {
         pub by: String [BY_BYTES],
         /// What, such as `remove db-2`.
         pub what: String [WHAT_BYTES],
-        /// Whether it has succeeded. If not, it still runs, or was cut off and may have had an effect.
-        pub is_done: bool,
+        /// What has become of it.
+        pub effect: AuditEffect,
     }
 }
 
@@ -30,7 +53,7 @@ impl AuditLine {
     pub fn new(at_ms: u64, mut by: String, mut what: String) -> Self {
         by.truncate(by.floor_char_boundary(BY_BYTES));
         what.truncate(what.floor_char_boundary(WHAT_BYTES));
-        Self { at_ms, by, what, is_done: false }
+        Self { at_ms, by, what, effect: AuditEffect::Begun }
     }
 }
 
@@ -40,5 +63,5 @@ pub const AUDIT: Table<(Hex, Hex), AuditLine> =
         Column::date("at_ms", |_, line| Some(line.at_ms)),
         Column::text("by", |_, line| line.by.clone()),
         Column::text("what", |_, line| line.what.clone()),
-        Column::flag("is_done", |_, line| line.is_done),
+        Column::text("effect", |_, line| line.effect.word().to_owned()),
     ]);

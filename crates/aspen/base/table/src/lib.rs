@@ -29,7 +29,7 @@ mod update;
 mod watch;
 
 pub use any_store::AnyStore;
-pub use audit::{AUDIT, AuditLine};
+pub use audit::{AUDIT, AuditEffect, AuditLine};
 pub use column::Column;
 pub use credentials::end_credentials;
 pub use key::{Hex, KeyPart, KeyWriter, Only, RowKey, StartsWith};

@@ -115,9 +115,13 @@ pub(crate) async fn finish(site: &Site, node: &ClusterNode, host: &Host) -> Resu
         }
         let what = format!("recover the cluster and {} logs from this node alone", logs.len());
         let note = async {
-            while Member::audit(node, vec![("(the cluster)".to_owned(), what.clone())], AUDIT_LIFE)
-                .await
-                .is_err()
+            while Member::audit(
+                node,
+                vec![("(the cluster)".to_owned(), what.clone(), true)],
+                AUDIT_LIFE,
+            )
+            .await
+            .is_err()
             {
                 tokio::time::sleep(PATIENCE / 20).await;
             }

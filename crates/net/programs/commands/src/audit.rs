@@ -155,14 +155,13 @@ pub struct Deed {
     pub by: String,
     /// What.
     pub what: String,
-    /// Whether it has succeeded. If not, it still runs or was cut off.
-    pub is_done: bool,
+    /// `begun`, `done` or `failed`.
+    pub effect: &'static str,
 }
 
 impl Deed {
     fn line(&self) -> (String, Value) {
-        let Self { at_ms, by, what, is_done } = self;
-        let effect = if *is_done { "done" } else { "begun" };
+        let Self { at_ms, by, what, effect } = self;
         let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
         let value = json!({
             "at_ms": at_ms, "name": Some(by).filter(|by| !by.is_empty()), "operator": null, "node": null,

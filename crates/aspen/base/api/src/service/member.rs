@@ -59,11 +59,11 @@ pub trait Member: Send + Sync + 'static {
         self.member_entities().iter().map(EntityId::node_id).collect()
     }
 
-    /// Adds lines to the cluster's audit for a time, each with who has done what. A request that changes
-    /// something declares its line instead.
+    /// Adds lines to the cluster's audit for a time, each with who has done what, and whether it has succeeded.
+    /// A request that changes something declares its line instead.
     fn audit(
         &self,
-        _lines: Vec<(String, String)>,
+        _lines: Vec<(String, String, bool)>,
         _life: core::time::Duration,
     ) -> BoxFuture<'static, Result<(), ApiError>> {
         let none = ApiError::new(crate::ErrorCode::FeatureDisabled, "this node keeps no audit");

@@ -1,7 +1,8 @@
 //! Gives invited nodes their roles: the cluster grows to three voters, then to five, in different zones.
 //!
-//! Invariants: the number of voters never falls; the leader, and nodes that an operator has added by hand, keep
-//! their roles; a swap lessens the voters that share a zone or a machine, so swaps come to an end.
+//! Invariants: the cluster never survives fewer failures than before, so only a fourth vote is taken away; the
+//! leader, and nodes that an operator has added by hand, keep their roles; a swap lessens the voters that share
+//! a zone or a machine, so swaps come to an end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,10 @@ fn choose(voters: &[Seat], learners: &[Seat]) -> Option<Vec<MemberId>> {
     voters.iter().all(|seat| seat.place.is_some()).then_some(())?;
     let old = voters.iter().filter(|seat| seat.is_movable).max_by_key(|seat| seat.crowd(voters))?;
     let mut others: Vec<_> = voters.iter().filter(|seat| seat.id != old.id).cloned().collect();
+    // Four voters survive one failure, as three do, and wait for one more disk.
+    if voters.len() == 4 {
+        return Some(ids(&others));
+    }
     let new = best(&others).filter(|new| new.crowd(&others) < old.crowd(&others))?;
     others.push(new);
     Some(ids(&others))
@@ -81,6 +86,9 @@ impl Member {
     async fn improve_voters(&self, site: &Site) -> Result<(), ApiError> {
         let (voters, mut learners) = self.seats(site).await?;
         while let Some(chosen) = choose(&voters, &learners) {
+            if chosen.len() < voters.len() && !self.are_in_service(&chosen).await {
+                break;
+            }
             let before = learners.len();
             for id in chosen.iter().filter(|id| voters.iter().all(|seat| seat.id != **id)) {
                 if !self.node.has_caught_up(*id).await {
@@ -99,11 +107,26 @@ impl Member {
         Ok(())
     }
 
+    /// Whether all these members answer, have caught up, and may not be stopped. The guard asks only for a
+    /// majority.
+    async fn are_in_service(&self, ids: &[MemberId]) -> bool {
+        let (mut members, conditions) =
+            (self.node.cluster_state().nodes, self.reconciler.conditions());
+        members
+            .retain(|it| ids.contains(&it.node_id) && !conditions.is_in_maintenance(node_id(it)));
+        for member in members.iter().filter(|member| !member.is_leader) {
+            if !self.node.has_caught_up(member.node_id).await {
+                return false;
+            }
+        }
+        members.len() == ids.len()
+    }
+
     /// The voters, and the invited learners that are there to stay. Nothing while a member leaves.
     async fn seats(&self, site: &Site) -> Result<(Vec<Seat>, Vec<Seat>), ApiError> {
         let (members, mut voters, mut learners) =
             (self.node.cluster_state().nodes, Vec::new(), Vec::new());
-        if members.iter().all(|member| member.is_voter) {
+        if members.len() != 4 && members.iter().all(|member| member.is_voter) {
             return Ok((voters, learners));
         }
         let invited = INVITED.scan().keys(&site.store, usize::MAX).await?;
@@ -154,6 +177,13 @@ mod tests {
         assert_eq!(zones("A", "abc").as_deref(), Some("Abc"));
         assert_eq!(zones("Ab", "c").as_deref(), Some("Abc"));
         assert_eq!(zones("Abc", "aabd").as_deref(), Some("Abcda"));
+    }
+
+    #[test]
+    fn four_voters_become_five_or_three() {
+        assert_eq!(zones("Aabc", "d").as_deref(), Some("Aabcd"));
+        assert_eq!(zones("Aabc", "").as_deref(), Some("Abc"));
+        assert_eq!([zones("ABCD", ""), zones("Aab?", ""), zones("Ab", "")], [None, None, None]);
     }
 
     #[test]

@@ -234,8 +234,11 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     let new = fs::read_to_string(&path).unwrap();
     assert!(new.starts_with(&old) && new.lines().count() == 2);
     assert_eq!(fs::read_to_string(&second_path).unwrap(), new);
+    call(&first, "GET /v1/secret/data/none", &token, "");
     until("the audit", || {
-        cli.run(&["audit"]).text().contains(r#"read "secret/data/a""#).then_some(())
+        let lines = [r#"read "secret/data/a""#, r#"read "secret/data/none": status 404  [failed]"#];
+        let audit = cli.run(&["audit"]);
+        lines.iter().all(|line| audit.text().contains(line)).then_some(())
     });
 
     // A member that cannot use its file is named, until it can.
@@ -269,4 +272,17 @@ fn replaced_keys_reach_all_members_and_the_old_seal_key_opens_nothing() {
     until("the blob", || {
         (Cli::of(&first).run(&["blob", "get", &blob]).text() == old).then_some(())
     });
+}
+
+#[test]
+fn a_refused_rotation_names_the_members_without_the_key() {
+    let folder = TempDir::new().unwrap();
+    let [flag, path] = key_file(&folder, "key");
+    let first = start(&folder, "1", &[&flag, &path]);
+    let cli = Cli::of(&first);
+    let second = join_with(&folder, "2", &cli, &first, &["--machine", "db-2"], &[]);
+    until("its name", || cli.run(&["cluster", "status"]).text().contains("db-2").then_some(()));
+    drop(second);
+    let refusal = cli.run(&["cluster", "rotate-keys"]).stderr;
+    assert!(refusal.contains("these have not: db-2."), "{refusal}");
 }

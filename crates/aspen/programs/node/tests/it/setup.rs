@@ -208,6 +208,9 @@ fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
     first.wait_for_voters(&[&first, &third, &fourth]);
     first.json("kv set greeting hello");
     until("health", || (first.cli("cluster health").code == 0).then_some(()));
+    // A fourth voter gives its vote back.
+    first.json(&format!("cluster promote {} --force", second.host));
+    first.wait_for_voters(&[&first, &third, &fourth]);
 
     // A removed node returns only with a new invitation.
     first.json(&format!("cluster remove {}", second.host));

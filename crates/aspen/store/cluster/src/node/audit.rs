@@ -8,7 +8,7 @@ use std::time::Duration;
 use aspen_api::kv::{Lifetime, WriteOperation};
 use aspen_api::service::{Caller, OpenLine, Origin};
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
-use aspen_table::{AUDIT, AuditLine, Hex};
+use aspen_table::{AUDIT, AuditEffect, AuditLine, Hex};
 
 use super::ClusterNode;
 use crate::limits::AUDIT_LIFE;
@@ -42,8 +42,10 @@ impl ClusterNode {
             }
             written => drop(written?),
         }
-        let (done, failed) =
-            (set(&key, &AuditLine { is_done: true, ..line }, AUDIT_LIFE)?, AUDIT.delete(&key)?);
+        let (done, failed) = (
+            set(&key, &AuditLine { effect: AuditEffect::Done, ..line }, AUDIT_LIFE)?,
+            AUDIT.delete(&key)?,
+        );
         Ok(OpenLine(Box::new(move |is_done| {
             let end = if is_done { done } else { failed };
             Box::pin(
@@ -52,15 +54,17 @@ impl ClusterNode {
         })))
     }
 
-    /// Writes lines about the past, each with who has done what.
+    /// Writes lines about the past, each with who has done what, and whether it has succeeded.
     pub(super) async fn write_audit(
         &self,
-        lines: Vec<(String, String)>,
+        lines: Vec<(String, String, bool)>,
         life: Duration,
     ) -> Result<(), ApiError> {
-        let done =
-            |(by, what)| AuditLine { is_done: true, ..AuditLine::new(self.wall().0, by, what) };
-        let sets = lines.into_iter().map(|line| set(&self.audit_key(), &done(line), life));
+        let ended = |(by, what, is_done)| {
+            let effect = if is_done { AuditEffect::Done } else { AuditEffect::Failed };
+            AuditLine { effect, ..AuditLine::new(self.wall().0, by, what) }
+        };
+        let sets = lines.into_iter().map(|line| set(&self.audit_key(), &ended(line), life));
         self.store().write(sets.collect::<Result<_, _>>()?).await.map(drop)
     }
 

@@ -32,7 +32,7 @@ impl Member for ClusterNode {
 
     fn audit(
         &self,
-        lines: Vec<(String, String)>,
+        lines: Vec<(String, String, bool)>,
         life: core::time::Duration,
     ) -> BoxFuture<'static, Result<(), aspen_api::ApiError>> {
         let node = self.clone();

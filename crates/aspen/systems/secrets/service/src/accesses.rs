@@ -36,8 +36,8 @@ pub(crate) struct Group {
     pub(crate) reaches_secrets: bool,
 }
 
-/// Who, and what; `None` for the accesses beyond the group's limit.
-type Access = Option<(String, String)>;
+/// Who, what, and whether it has succeeded; `None` for the accesses beyond the group's limit.
+type Access = Option<(String, String, bool)>;
 
 #[derive(Default)]
 struct Tally {
@@ -61,12 +61,12 @@ type Report = (Group, Vec<(Access, u64)>);
 pub(crate) struct Accesses(Mutex<BTreeMap<Group, BTreeMap<Access, Tally>>>);
 
 impl Accesses {
-    pub(crate) fn count(&self, group: Group, by: String, what: String) {
+    pub(crate) fn count(&self, group: Group, by: String, what: String, is_done: bool) {
         let limit =
             if group.reaches_secrets { MAX_REPORTED_ACCESSES } else { MAX_REPORTED_SIDE_CALLS };
         let mut all = lock(&self.0);
         let own = all.entry(group).or_default();
-        let access = Some((by, what));
+        let access = Some((by, what, is_done));
         let access = if own.len() < limit || own.contains_key(&access) { access } else { None };
         own.entry(access).or_default().calls += 1;
     }
@@ -107,9 +107,10 @@ impl Accesses {
                 let surplus =
                     format!("{kind}, which only the audit file of node {} lists", member.id());
                 let line = |(access, calls): &(Access, u64)| {
-                    let (by, what) =
-                        access.clone().unwrap_or_else(|| (group.name.clone(), surplus.clone()));
-                    (by, if *calls == 1 { what } else { format!("{what}, {calls} times") })
+                    let (by, what, is_done) = access
+                        .clone()
+                        .unwrap_or_else(|| (group.name.clone(), surplus.clone(), true));
+                    (by, if *calls == 1 { what } else { format!("{what}, {calls} times") }, is_done)
                 };
                 if member.audit(due.iter().map(line).collect(), LIFE).await.is_err() {
                     break;
@@ -130,6 +131,7 @@ mod tests {
                 Group { name: name.to_owned(), reaches_secrets },
                 name.to_owned(),
                 what.to_string(),
+                true,
             );
         }
 

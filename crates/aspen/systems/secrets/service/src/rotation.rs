@@ -53,13 +53,17 @@ impl Unsealer {
         answers.extend(members.spread(&key).await);
         let who =
             |answer| Vec::from_iter(answers.iter().filter(|it| it.1 == answer).map(|it| it.0));
-        match (who(Some(true)).len(), who(None).len()) {
-            (stored, failed) if stored > failed => Ok((key, who(Some(true)))),
-            (stored, failed) => Err(refused(&format!(
-                "{stored} members have stored the new seal key, and {failed} have not. Start all members, and let \
-                 them write their --seal-key-file"
-            ))),
+        let (stored, failed) = (who(Some(true)), who(None));
+        if stored.len() > failed.len() {
+            return Ok((key, stored));
         }
+        let advice = match Vec::from_iter(failed.iter().map(NodeId::to_string)).join(", ") {
+            failed if failed.is_empty() => "no member has a --seal-key-file".to_owned(),
+            failed => format!(
+                "these have not: {failed}. Start them, and let them write their --seal-key-file"
+            ),
+        };
+        Err(refused(&format!("most members must store the new seal key, and {advice}")))
     }
 
     pub(crate) async fn rotate(

@@ -97,10 +97,9 @@ impl AuditFields {
         let is_aside = ["auth/", "sys/"]
             .iter()
             .any(|start| path.trim_start_matches('/').to_lowercase().starts_with(start));
-        let failure =
-            if status < 400 { String::new() } else { format!(", which fails with {status}") };
+        let failure = if status < 400 { String::new() } else { format!(": status {status}") };
         let group = Group { name, reaches_secrets: status < 400 && !is_aside };
-        accesses.count(group, by, format!("{} {path:?}{failure}", self.operation));
+        accesses.count(group, by, format!("{} {path:?}{failure}", self.operation), status < 400);
     }
 }
 

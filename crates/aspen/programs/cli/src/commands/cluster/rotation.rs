@@ -100,7 +100,10 @@ pub(super) async fn keys(
     printer: &Printer,
 ) -> Result<Outcome, Failure> {
     let told = known_members(client).await?;
-    let RotatedKeys { generation, stored_by } = client.send(RotateKeys { keeps_seal_key }).await?;
+    let rotated = client.send(RotateKeys { keeps_seal_key }).await.map_err(Failure::from);
+    let named =
+        |it: Failure| Failure { message: super::members::names(&told).apply(&it.message), ..it };
+    let RotatedKeys { generation, stored_by } = rotated.map_err(named)?;
     let names = |has_key: bool| {
         let members = told.state.nodes.iter();
         let members = members.filter(|it| {

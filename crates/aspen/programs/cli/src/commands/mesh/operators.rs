@@ -101,20 +101,20 @@ pub(super) async fn operator(
 
 pub(super) async fn audit(client: &Client, command: Plain<AuditOptions>) -> Result<(), Failure> {
     let (_access, mesh, printer) = open(client, &command.globals).await?;
-    let seen = RefCell::new(BTreeSet::<(u64, u64, bool)>::new());
+    let seen = RefCell::new(BTreeSet::<(u64, u64, &str)>::new());
     let changes = async || {
         let newest = seen.borrow().last().map_or(0, |(revision, ..)| *revision);
         let scan = AUDIT.scan().from(&(Hex(newest.saturating_sub(AUDIT_OVERLAP)), Hex(0)));
         let rows = scan.consistency(Consistency::Stale).all(client).await?.complete()?;
-        let new = rows
-            .into_iter()
-            .filter(|row| seen.borrow_mut().insert((row.key.0.0, row.key.1.0, row.value.is_done)));
+        let new = rows.into_iter().filter(|row| {
+            seen.borrow_mut().insert((row.key.0.0, row.key.1.0, row.value.effect.word()))
+        });
         Ok(new
             .map(|row| Deed {
                 at_ms: row.value.at_ms,
                 by: row.value.by,
                 what: row.value.what,
-                is_done: row.value.is_done,
+                effect: row.value.effect.word(),
             })
             .collect())
     };

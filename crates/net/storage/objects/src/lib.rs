@@ -7,6 +7,7 @@
 
 mod folder;
 mod s3;
+mod tls;
 
 // Named only to fix their features, as in `net-features`. Crates without an S3 client need not compile them.
 use base64 as _;
@@ -27,6 +28,7 @@ use thiserror::Error;
 pub use crate::folder::real_path;
 
 pub use crate::s3::VARIABLES;
+pub use crate::tls::client_tls;
 
 /// Why objects cannot be read or written. Each text names the location.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

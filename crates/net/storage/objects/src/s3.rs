@@ -2,14 +2,12 @@
 
 use std::io::Read;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use net_types::Backoff;
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use ureq::http::Response;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 use url::Url;
 
@@ -51,13 +49,8 @@ pub(crate) struct Server {
 type Reply = (u16, Vec<u8>);
 
 fn agent(has_tls: bool) -> Agent {
-    let found = has_tls.then(rustls_native_certs::load_native_certs);
-    let roots = found.iter().flat_map(|found| &found.certs);
-    let roots: Vec<_> = roots.map(|root| Certificate::from_der(root).to_owned()).collect();
-    let ciphers = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-    let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(ciphers);
     let config = Agent::config_builder()
-        .tls_config(tls.root_certs(RootCerts::new_with_certs(&roots)).build())
+        .tls_config(crate::client_tls((!has_tls).then(Vec::new)))
         .http_status_as_error(false)
         .max_redirects(0)
         .max_idle_connections(CONNECTIONS)

@@ -18,6 +18,7 @@ mod engine;
 mod failure;
 mod guard;
 mod identity;
+mod jwt;
 mod key_bytes;
 mod key_file;
 mod keyring;

@@ -24,6 +24,9 @@ pub(crate) struct Mounts {
     /// What a user wrote when enabling AppRole.
     #[serde(default)]
     pub(crate) approle_description: Option<String>,
+    /// The same for logins with JWTs.
+    #[serde(default)]
+    pub(crate) jwt_description: Option<String>,
 }
 
 /// A mount.

@@ -14,7 +14,7 @@ mod format;
 mod intermediate;
 mod issue;
 mod issuer;
-mod name;
+pub(crate) mod name;
 mod request;
 mod role;
 mod show;

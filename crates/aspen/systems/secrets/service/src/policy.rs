@@ -100,7 +100,7 @@ pub(crate) fn path(text: &str) -> String {
 
 /// Which part of a path is a name that ignores case, counted from 0.
 fn name_part(path: &str) -> Option<usize> {
-    let starts = ["sys/policy/", "sys/policies/acl/", "auth/approle/role/"];
+    let starts = ["sys/policy/", "sys/policies/acl/", "auth/approle/role/", "auth/jwt/role/"];
     starts.into_iter().find(|start| path.starts_with(start)).map(|start| start.matches('/').count())
 }
 

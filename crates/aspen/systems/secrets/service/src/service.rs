@@ -344,6 +344,7 @@ impl Secrets {
             engines: self.engines.clone(),
             check_token: self.check_token.clone(),
             state: Arc::default(),
+            issuer_keys: Arc::default(),
             member: self.member.clone(),
         }))
     }

@@ -4,11 +4,13 @@
 //! The few paths without a token are in [`System::public`].
 
 mod approle;
+mod jwt;
 mod login;
 mod mounts;
 mod new_token;
 mod policies;
 mod role;
+mod token_settings;
 mod tokens;
 mod wrapping;
 
@@ -46,6 +48,8 @@ pub(crate) const TABLES: Tables = &[
     &role::ROLES,
     &role::ROLE_IDS,
     &role::SECRET_IDS,
+    &jwt::CONFIG,
+    &jwt::ROLES,
     &REVOKED_TOKENS,
 ];
 
@@ -58,6 +62,7 @@ pub(crate) struct System {
     pub(crate) engines: Engines,
     pub(crate) check_token: TokenCheck,
     pub(crate) state: Arc<State>,
+    pub(crate) issuer_keys: Arc<crate::jwt::KeyCache>,
     pub(crate) member: Arc<dyn aspen_api::service::Member>,
 }
 
@@ -202,7 +207,7 @@ impl System {
         let rows = self.rows.behind(guard.clone());
         let (engines, check_token) = (self.engines.clone(), self.check_token.clone());
         let (state, member) = (self.state.clone(), self.member.clone());
-        Self { rows, engines, check_token, state, member }
+        Self { rows, engines, check_token, state, member, issuer_keys: self.issuer_keys.clone() }
     }
 
     /// Reads the mounts and the policies.
@@ -250,6 +255,7 @@ impl System {
                 ["sys", ref path @ ..] => endpoints.sys(&allowed, path).await,
                 ["auth", "token", ref path @ ..] => endpoints.tokens(&allowed, path).await,
                 ["auth", "approle", ref path @ ..] => endpoints.roles(&allowed, path).await,
+                ["auth", "jwt", ref path @ ..] => endpoints.jwt(task, path).await,
                 _ => endpoints.mounted(task, &view).await,
             }
         })
@@ -264,6 +270,7 @@ impl System {
     ) -> Result<Option<Outcome>, Failure> {
         match (task.operation, task.path) {
             (Operation::Write, role::LOGIN) => self.log_in(task).await.map(Some),
+            (Operation::Write, jwt::LOGIN) => self.log_in_with_jwt(task).await.map(Some),
             (Operation::Write, "sys/wrapping/unwrap") => self.unwrap(task, token).await.map(Some),
             (Operation::Read | Operation::Write, "sys/wrapping/lookup") => {
                 self.wrapping(task, token).await.map(Some)
@@ -321,6 +328,9 @@ impl System {
     async fn exists(&self, task: &Task<'_>, view: &View) -> Result<bool, Failure> {
         if let ["auth", "approle", "role", name] = task.path.split('/').collect::<Vec<_>>()[..] {
             return self.rows.contains(&role::ROLES, &name.to_owned()).await;
+        }
+        if let Some(name) = task.path.strip_prefix("auth/jwt/role/") {
+            return self.rows.contains(&jwt::ROLES, &name.to_owned()).await;
         }
         let Some((_, mount, path)) = view.mounts.find(task.path) else { return Ok(true) };
         let Some(engine) = self.engine(&mount.kind) else { return Ok(true) };

@@ -75,6 +75,9 @@ struct AuditFields {
     /// The role of a login.
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<String>,
+    /// The user that a JWT names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
     /// The accessor of the token that the call has created.
     #[serde(skip_serializing_if = "Option::is_none")]
     new_token: Option<String>,
@@ -98,8 +101,14 @@ impl AuditFields {
             .iter()
             .any(|start| path.trim_start_matches('/').to_lowercase().starts_with(start));
         let failure = if status < 400 { String::new() } else { format!(": status {status}") };
+        let user = self.user.as_ref().map(|user| format!(" as {user:?}")).unwrap_or_default();
         let group = Group { name, reaches_secrets: status < 400 && !is_aside };
-        accesses.count(group, by, format!("{} {path:?}{failure}", self.operation), status < 400);
+        accesses.count(
+            group,
+            by,
+            format!("{} {path:?}{user}{failure}", self.operation),
+            status < 400,
+        );
     }
 }
 
@@ -149,6 +158,7 @@ impl AuditTrail {
             operation: name(call.operation),
             path: shown(&call.path),
             role: None,
+            user: None,
             new_token: None,
         });
         let (has_begun, running) = Default::default();
@@ -169,6 +179,10 @@ impl AuditTrail {
 
     pub(crate) fn name_role(&self, role: &str) {
         lock(&self.facts).role = Some(role.to_owned());
+    }
+
+    pub(crate) fn name_user(&self, user: &str) {
+        lock(&self.facts).user = Some(user.to_owned());
     }
 
     pub(crate) fn name_new_token(&self, accessor: &str) {

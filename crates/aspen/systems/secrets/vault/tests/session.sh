@@ -20,6 +20,12 @@ fails() { # TEXT COMMAND..
 # The commands of the page, as they are written. Its reader has an authority that openssl made.
 openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj '/DC=com/DC=acme/CN=Acme CA' -days 3650 2>/dev/null
 cat ca.key ca.pem >ca-with-key.pem
+# The reader also has the key of a Kubernetes cluster, and the token of a pod.
+openssl pkey -in ca.key -pubout >sa.pub
+encode() { basenc --base64url -w0 | tr -d =; }
+claims='{"iss": "https://kubernetes.default.svc", "aud": ["aspen"], "sub": "system:serviceaccount:shop:web", "exp": 9999999999}'
+signed=$(printf '{"alg": "RS256", "kid": "a"}' | encode).$(printf %s "$claims" | encode)
+echo "$signed.$(printf %s "$signed" | openssl dgst -sha256 -sign ca.key | encode)" >pod.jwt
 mapfile -t commands < <(grep '^vault ' "$page")
 [ "${#commands[@]}" -ge 15 ]
 for command in "${commands[@]}"; do
@@ -60,9 +66,15 @@ vault token revoke "$token" >/dev/null
 vault token revoke "$token" >/dev/null
 fails "bad token" vault token lookup "$token"
 
+token=$(vault write -field=token auth/jwt/login role=web jwt=@pod.jwt)
+[ "$(VAULT_TOKEN=$token vault kv get -field=user secret/app/web)" = web ]
+vault write auth/jwt/role/web bound_claims='{"ref": "main"}' >/dev/null
+fails bound_claims vault write auth/jwt/login role=web jwt=@pod.jwt
+
 # Other commands send other arguments that the user did not set.
 vault status >/dev/null
 vault auth enable approle >/dev/null
+vault auth enable jwt >/dev/null
 vault secrets tune -max-lease-ttl=720h team >/dev/null
 vault kv patch secret/app/web port=80 >/dev/null
 vault kv rollback -version=1 secret/app/web >/dev/null

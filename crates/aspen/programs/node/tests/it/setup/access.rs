@@ -14,7 +14,7 @@ struct Doors<'m>(&'m Machine);
 impl Doors<'_> {
     fn status(&self, port: u16, path: &str, more: &[&str]) -> u16 {
         let mut curl = self.0.command(Path::new("curl"));
-        curl.args(["-qsS", "--cacert", "ca.pem", "-o", "/dev/null", "-w", "%{http_code}"]);
+        curl.args(["-qsS", "--cacert", "ca.pem", "-o", "body", "-w", "%{http_code}"]);
         curl.args(more).arg(format!("https://{}:{port}{path}", self.0.host));
         let ran = Ran::finish(curl, b"");
         assert_eq!(ran.code, 0, "{}", ran.stderr);
@@ -146,4 +146,36 @@ fn a_name_owns_its_keys_and_waits_and_leaves_the_names_that_it_has_added() {
         assert!(audit.text().contains(line), "{line}: {}", audit.text());
     }
     assert!(!audit.text().contains("remove the name"), "a refused request has a line");
+}
+
+#[test]
+fn logins_with_a_jwt_end_with_the_writer_of_their_issuer_or_their_role() {
+    let config = r#"{"jwt_validation_pubkeys":
+        "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAfOsUWoRqTVBAcEu9ttFWnGzkXZZvTNJKgL2UNx41riU=\n-----END PUBLIC KEY-----"}"#;
+    let jwt = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJwcm9iZSIsImV4cCI6OTk5OTk5OTk5OX0.\
+               0SMOgKLmm9oocKeY7PLTYlUi_qrE2BUzg_wbmtpsbzjPr2B8qu4Ee9h8GWiMWzY4fBwl1_zNrmj9kb7xkuFrDw";
+    let role = r#"{"bound_subject": "probe", "user_claim": "sub", "policies": "developer"}"#;
+    let ((node, admin), login) = (cluster(), format!(r#"{{"role": "ci", "jwt": "{jwt}"}}"#));
+    let doors = Doors(&node);
+    let log_in = || doors.status(7080, "/v1/auth/jwt/login", &["-d", &login]);
+    for of_alice in ["config", "role/ci"] {
+        let alice = node.text("user add alice --role admin", "token");
+        for (path, body) in [("config", config), ("role/ci", role)] {
+            let token =
+                format!("X-Vault-Token: {}", if path == of_alice { &alice } else { &admin });
+            assert_eq!(
+                doors.status(7080, &format!("/v1/auth/jwt/{path}"), &["-H", &token, "-d", body]),
+                204
+            );
+        }
+        node.json("cluster rotate-keys");
+        assert_eq!(log_in(), 200);
+        let answer: serde_json::Value =
+            serde_json::from_slice(&fs::read(node.path("body")).unwrap()).unwrap();
+        let token = answer["auth"]["client_token"].as_str().unwrap();
+        assert_eq!(doors.opened_by(token), "vault");
+        assert!(node.json("user rm alice")["ended"].to_string().contains("JWT"));
+        assert_eq!((log_in(), &*doors.opened_by(token)), (400, ""), "{of_alice}");
+    }
+    until("the audit", || node.cli("audit").text().contains(r#"login" as "probe""#).then_some(()));
 }

@@ -19,6 +19,14 @@ use crate::{Arguments, Failure, Operation};
 /// Bytes of the name or the id of a role.
 const MAX_NAME_BYTES: usize = 128;
 
+/// Checks the name of a role.
+pub(super) fn role_name(name: &str) -> Result<String, Failure> {
+    match name.is_empty() || name.len() > MAX_NAME_BYTES {
+        true => Err(invalid(format!("a role's name has 1 to {MAX_NAME_BYTES} bytes"))),
+        false => Ok(name.to_owned()),
+    }
+}
+
 /// Reads the networks of a secret id, which must lie within the networks of its role.
 fn networks(arguments: Arguments, name: &str, of_role: &Networks) -> Result<Networks, Failure> {
     let networks = Networks::read(arguments, name)?.unwrap_or_default();
@@ -91,10 +99,7 @@ impl System {
     }
 
     async fn role(&self, task: &Task<'_>, name: &str) -> Result<Outcome, Failure> {
-        if name.is_empty() || name.len() > MAX_NAME_BYTES {
-            return Err(invalid(format!("a role's name has 1 to {MAX_NAME_BYTES} bytes")));
-        }
-        let name = &name.to_owned();
+        let name = &role_name(name)?;
         match task.operation {
             Operation::Read => return Ok(Outcome::data(self.load_role(name).await?.shown())),
             Operation::Write => {
@@ -151,7 +156,8 @@ impl System {
         let mut secret = SecretId::new(&ticket.text, ttl, task.lineage()?, task.now_ms);
         (secret.uses, secret.meta) = (uses, new_token::meta(arguments)?);
         secret.networks = networks(arguments, "cidr_list", &role.secret_id_bound_cidrs)?;
-        secret.token_networks = networks(arguments, "token_bound_cidrs", &role.token_bound_cidrs)?;
+        secret.token_networks =
+            networks(arguments, "token_bound_cidrs", &role.tokens.token_bound_cidrs)?;
         let key = (name.to_owned(), ticket.accessor.clone());
         let insert = |txn: SealedTxn| {
             txn.expect_absent(&SECRET_IDS, &key);

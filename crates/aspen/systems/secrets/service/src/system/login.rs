@@ -3,7 +3,7 @@
 use aspen_api::team::TeamName;
 
 use super::role::{LOGIN, ROLE_IDS, ROLE_NAME, ROLES, SECRET_IDS};
-use super::{System, Task};
+use super::{System, Task, jwt};
 use crate::failure::invalid;
 use crate::random::{Ticket, hash};
 use crate::reply::Outcome;
@@ -44,7 +44,7 @@ impl System {
             ));
         }
         // The role may have become stricter since the secret id was created.
-        if !role.token_bound_cidrs.cover(&secret.token_networks) {
+        if !role.tokens.token_bound_cidrs.cover(&secret.token_networks) {
             return Err(invalid(
                 "the secret ID has token_bound_cidrs that its role does not allow",
             ));
@@ -52,9 +52,19 @@ impl System {
         if secret.uses > 0 {
             self.count_login(&key, task.now_ms).await?;
         }
+        self.issue_login(role.token(&name, secret, task.now_ms), &name, task).await
+    }
+
+    /// Stores the token of a login with the role `name`.
+    pub(super) async fn issue_login(
+        &self,
+        token: Token,
+        name: &str,
+        task: &Task<'_>,
+    ) -> Result<Outcome, Failure> {
         // Logins have a share of their own, so that a team with too many secrets can log in and delete some.
         task.team.get_or_init(|| Some(TeamName::new(&format!("of the logins of {name}"))));
-        task.in_share(self.issue(role.token(&name, secret, task.now_ms), task)).await
+        task.in_share(self.issue(token, task)).await
     }
 
     /// Counts a use of a secret id. The last use deletes it.
@@ -74,10 +84,16 @@ impl System {
     /// Gives the token of a login the period that its role has now, and returns the longest life that the role
     /// allows now; 0 is none. Fails if the role was deleted.
     pub(super) async fn follow_role(&self, token: &mut Token) -> Result<u64, Failure> {
-        let Some(name) = token.meta.get(ROLE_NAME).filter(|_| token.path == LOGIN) else {
-            return Ok(0);
-        };
-        let role = self.rows.get(&ROLES, name).await?;
+        let (name, role) =
+            match (&*token.path, token.meta.get(ROLE_NAME), token.meta.get(jwt::ROLE)) {
+                (LOGIN, Some(name), _) => {
+                    (name, self.rows.get(&ROLES, name).await?.map(|it| it.tokens))
+                }
+                (jwt::LOGIN, _, Some(name)) => {
+                    (name, self.rows.get(&jwt::ROLES, name).await?.map(|it| it.settings.tokens))
+                }
+                _ => return Ok(0),
+            };
         let gone = || invalid(format!("role {name:?} does not exist during renewal"));
         let (period, longest) = role.ok_or_else(gone)?.token_times();
         token.period = period;

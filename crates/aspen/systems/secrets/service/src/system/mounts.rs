@@ -90,17 +90,24 @@ impl System {
             .await
     }
 
-    /// AppRole is there always, so that scripts may enable it.
+    /// AppRole and JWT are there always, so that scripts may enable them.
     async fn enable_auth(&self, arguments: Arguments<'_>, name: &str) -> Result<Outcome, Failure> {
-        if (arguments.text("type")?, name) != (Some("approle"), "approle") {
-            return Err(invalid("the only login method is approle, at auth/approle"));
+        if arguments.text("type")? != Some(name) || !["approle", "jwt"].contains(&name) {
+            return Err(invalid(
+                "the only login methods are approle at auth/approle, and jwt at auth/jwt",
+            ));
         }
         let Some(description) = description(arguments)?.filter(|text| !text.is_empty()) else {
             return Ok(Outcome::DONE);
         };
         self.rows
             .edit(&MOUNTS, &Only, |mounts| {
-                mounts.approle_description = Some(description.clone());
+                let field = if name == "jwt" {
+                    &mut mounts.jwt_description
+                } else {
+                    &mut mounts.approle_description
+                };
+                *field = Some(description.clone());
                 Ok(Outcome::DONE)
             })
             .await
@@ -288,6 +295,7 @@ fn auth_methods(mounts: &Mounts) -> Value {
     };
     json!({
         "approle/": method("approle", mounts.approle_description.as_deref().unwrap_or("roles of programs")),
+        "jwt/": method("jwt", mounts.jwt_description.as_deref().unwrap_or("tokens of an outside issuer")),
         "token/": method("token", "token based credentials"),
     })
 }

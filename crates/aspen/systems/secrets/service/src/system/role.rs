@@ -6,15 +6,14 @@ use aspen_api::Lineage;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::token_settings::TokenSettings;
 use crate::Failure;
 use crate::arguments::{Arguments, moment};
 use crate::failure::invalid;
-use crate::limits::{MAX_PERIOD_SECONDS, MAX_TOKEN_POLICIES, MAX_TOKEN_SECONDS};
 use crate::networks::Networks;
-use crate::policy;
 use crate::random::{hash, is_hash_of, uuid};
 use crate::rows::{SealedTable, SealedTxn, lineage_json, sealed, sealed_with_lineage};
-use crate::token::{DEFAULT, ROOT, Token};
+use crate::token::Token;
 
 pub(super) const ROLES: SealedTable<String, Role> =
     sealed("approles", "__secrets:system/approle/role/{}");
@@ -38,23 +37,14 @@ pub(super) const ROLE_NAME: &str = "role_name";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Role {
     pub(super) role_id: String,
-    token_policies: Vec<String>,
-    /// Times are in seconds, and 0 is none.
-    token_ttl: u64,
-    token_max_ttl: u64,
-    #[serde(default)]
-    token_explicit_max_ttl: u64,
-    token_period: u64,
-    token_num_uses: u64,
-    token_no_default_policy: bool,
+    #[serde(flatten)]
+    pub(super) tokens: TokenSettings,
+    /// Seconds; 0 is none.
     pub(super) secret_id_ttl: u64,
     pub(super) secret_id_num_uses: u64,
     /// Where logins must come from.
     #[serde(default)]
     pub(super) secret_id_bound_cidrs: Networks,
-    /// Where its tokens work.
-    #[serde(default)]
-    pub(super) token_bound_cidrs: Networks,
 }
 
 /// A secret id of a role.
@@ -82,72 +72,25 @@ impl Role {
     pub(super) fn new() -> Self {
         Self {
             role_id: uuid(),
-            token_policies: Vec::new(),
-            token_ttl: 0,
-            token_max_ttl: 0,
-            token_explicit_max_ttl: 0,
-            token_period: 0,
-            token_num_uses: 0,
-            token_no_default_policy: false,
+            tokens: TokenSettings::default(),
             secret_id_ttl: 0,
             secret_id_num_uses: 0,
             secret_id_bound_cidrs: Networks::default(),
-            token_bound_cidrs: Networks::default(),
         }
     }
 
     /// Takes over what the arguments have.
     pub(super) fn update(&mut self, arguments: Arguments<'_>) -> Result<(), Failure> {
-        arguments.only("token_type", &["default", "service", "default-service"])?;
         if arguments.flag("bind_secret_id")? == Some(false) {
             return Err(invalid("bind_secret_id cannot be false: the role ID is no secret"));
         }
-        let policies = match arguments.is_empty("token_policies") {
-            // As in Vault, this takes all policies away, whatever the older name has.
-            true => {
-                arguments.accept(&["policies"]);
-                "token_policies"
-            }
-            false => arguments.either("token_policies", "policies")?,
-        };
-        if let Some(policies) = arguments.list(policies)? {
-            let policies = policy::names(policies);
-            if policies.iter().any(|name| name == ROOT) || policies.len() > MAX_TOKEN_POLICIES {
-                return Err(invalid(format!(
-                    "a role has at most {MAX_TOKEN_POLICIES} policies, without root"
-                )));
-            }
-            self.token_policies = policies;
-        }
-        for (field, name, most) in [
-            (&mut self.token_ttl, "token_ttl", MAX_TOKEN_SECONDS),
-            (&mut self.token_max_ttl, "token_max_ttl", MAX_TOKEN_SECONDS),
-            (&mut self.token_explicit_max_ttl, "token_explicit_max_ttl", u64::MAX),
-            (
-                &mut self.token_period,
-                arguments.either("token_period", "period")?,
-                MAX_PERIOD_SECONDS,
-            ),
-            (&mut self.secret_id_ttl, "secret_id_ttl", u64::MAX),
-        ] {
-            if let Some(seconds) = arguments.seconds(name)? {
-                *field = seconds.min(most);
-            }
-        }
-        let number = |name, old| arguments.number(name).map(|new| new.unwrap_or(old));
-        self.token_num_uses = number("token_num_uses", self.token_num_uses)?;
-        self.secret_id_num_uses = number("secret_id_num_uses", self.secret_id_num_uses)?;
-        if let Some(flag) = arguments.flag("token_no_default_policy")? {
-            self.token_no_default_policy = flag;
-        }
+        self.tokens.update(arguments, ["token_ttl", "token_max_ttl"])?;
+        self.secret_id_ttl = arguments.seconds("secret_id_ttl")?.unwrap_or(self.secret_id_ttl);
+        self.secret_id_num_uses =
+            arguments.number("secret_id_num_uses")?.unwrap_or(self.secret_id_num_uses);
         let login_networks = arguments.either("secret_id_bound_cidrs", "bound_cidr_list")?;
-        for (field, name) in [
-            (&mut self.secret_id_bound_cidrs, login_networks),
-            (&mut self.token_bound_cidrs, "token_bound_cidrs"),
-        ] {
-            if let Some(networks) = Networks::read(arguments, name)? {
-                *field = networks;
-            }
+        if let Some(networks) = Networks::read(arguments, login_networks)? {
+            self.secret_id_bound_cidrs = networks;
         }
         Ok(())
     }
@@ -163,39 +106,17 @@ impl Role {
         shown
     }
 
-    /// The period and the longest life of its tokens; 0 is none. `token_max_ttl` limits the period of a
-    /// periodic token, and not its life.
-    pub(super) fn token_times(&self) -> (u64, u64) {
-        match self.token_period {
-            0 => (0, shorter(self.token_max_ttl, self.token_explicit_max_ttl)),
-            period => (shorter(period, self.token_max_ttl), self.token_explicit_max_ttl),
-        }
-    }
-
     /// The token of a login with a secret id.
     pub(super) fn token(&self, name: &str, secret: SecretId, now_ms: u64) -> Token {
-        let mut policies = self.token_policies.clone();
-        if !self.token_no_default_policy {
-            policies.push(DEFAULT.to_owned());
-        }
-        policies.sort_unstable();
-        policies.dedup();
-        let (period, max_ttl) = self.token_times();
-        let ttl = if period > 0 { period } else { shorter(self.token_ttl, MAX_TOKEN_SECONDS) };
         let SecretId { mut meta, token_networks, lineage, .. } = secret;
         meta.insert(ROLE_NAME.to_owned(), name.to_owned());
         let networks = Some(token_networks).filter(|networks| !networks.is_empty());
         Token {
             display_name: "approle".to_owned(),
-            path: LOGIN.to_owned(),
             meta,
             lineage,
-            max_ttl: self.token_explicit_max_ttl,
-            period,
-            is_renewable: true,
-            uses: Some(self.token_num_uses).filter(|uses| *uses > 0),
-            networks: networks.unwrap_or_else(|| self.token_bound_cidrs.clone()),
-            ..Token::new(policies, shorter(ttl, max_ttl), now_ms)
+            networks: networks.unwrap_or_else(|| self.tokens.token_bound_cidrs.clone()),
+            ..self.tokens.token(LOGIN, now_ms)
         }
     }
 }

@@ -76,6 +76,7 @@ impl World {
                 Box::pin(ready(Err(error)))
             }),
             state: Arc::default(),
+            issuer_keys: Arc::default(),
         };
         let (system, logs) = (Arc::new(system), Arc::new(Logs::start(folder.path(), 1).unwrap()));
         Self { system, store, logs, folder, root, now_ms: 1_000_000, client: "10.0.0.1:4000" }

@@ -52,7 +52,12 @@ pub(crate) fn of_order(world: &NodeWorld, caller: NodeId, order: &Order) -> Daem
     world.check(caller, Intent::Daemon(&order.daemon))?;
     match &order.wish {
         OrderKind::Create(new) => of_program(world, caller, &new.inputs, new.output.as_deref()),
+        OrderKind::Fork(new) => {
+            world.check(caller, Intent::Daemon(&new.parent.to_ascii_lowercase()))
+        }
         OrderKind::Start
+        | OrderKind::Unpin
+        | OrderKind::Skip { .. }
         | OrderKind::Stop
         | OrderKind::Update { .. }
         | OrderKind::Move { .. }

@@ -76,6 +76,7 @@ impl Links {
             | Record::Claimed { .. }
             | Record::Ready { .. }
             | Record::Released { .. }
+            | Record::Handed { .. }
             | Record::Noted { .. }
             | Record::Grouped { .. }
             | Record::Held { .. }

@@ -27,6 +27,11 @@ impl Chain {
         EntityKeypair::from_seed(self.seed).entity_id()
     }
 
+    /// The hash of the last link; empty before the first.
+    pub(crate) fn head(&self) -> Bytes {
+        self.head.iter().flat_map(|head| head.hash().0).collect()
+    }
+
     /// The events that say something next.
     pub(crate) fn next(&self, records: &[Record]) -> Vec<Bytes> {
         let keys = EntityKeypair::from_seed(self.seed);

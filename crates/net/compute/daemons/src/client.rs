@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use crate::protocol::{
     CONTROL, DaemonInfo, DaemonsError, DaemonsResult, Drain, HOSTS, NewDaemon, Order, OrderKind,
 };
-use crate::{journal, letter};
+use crate::{Ancestor, NewFork, Placement, journal, letter};
 
 /// Time for an answer. Elections of logs are part of it.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -62,7 +62,8 @@ impl Daemons {
 
     async fn wish(&self, daemon: &str, wish: OrderKind) -> DaemonsResult<()> {
         // The node compiles a new program before it answers.
-        let has_program = matches!(wish, OrderKind::Create(_) | OrderKind::Update { .. });
+        let has_program =
+            matches!(wish, OrderKind::Create(_) | OrderKind::Fork(_) | OrderKind::Update { .. });
         let time = if has_program { PATIENCE + 2 * WASM_COMPILE_TIME } else { PATIENCE };
         let order = Order { daemon: daemon.to_owned().into(), wish };
         self.ask((self.gate.node(), "wish"), &order, time).await
@@ -88,9 +89,35 @@ impl Daemons {
         self.wish(name, OrderKind::Update { program: program.to_owned() }).await
     }
 
-    /// Moves a daemon to another node. Returns at once; [`Daemons::show`] says when it is there.
+    /// Moves a daemon to a node, and keeps it there until [`Daemons::unpin`]. Returns at once; [`Daemons::show`]
+    /// says when it is there.
     pub async fn move_to(&self, name: &str, node: NodeId) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Move { to: node.0 }).await
+    }
+
+    /// Lets the mesh choose the node of a daemon again. A move that is under way is given up.
+    pub async fn unpin(&self, name: &str) -> Result<(), DaemonsError> {
+        self.wish(name, OrderKind::Unpin).await
+    }
+
+    /// Creates a daemon from the present state of another one, and starts it.
+    pub async fn fork(&self, name: &str, new: NewFork) -> Result<(), DaemonsError> {
+        self.wish(name, OrderKind::Fork(new)).await
+    }
+
+    /// Leaves out the event at which a daemon [crashes](DaemonInfo::crashes_at). Refuses any other event.
+    pub async fn skip(&self, name: &str, event: u64) -> Result<(), DaemonsError> {
+        self.wish(name, OrderKind::Skip { event }).await
+    }
+
+    /// The ancestors of a daemon, its parent first; empty unless it is a fork.
+    pub async fn lineage(&self, name: &str) -> Result<Vec<Ancestor>, DaemonsError> {
+        self.ask((self.gate.node(), "lineage"), &name.to_owned(), PATIENCE).await
+    }
+
+    /// Why a daemon runs where it does, and the score of each node.
+    pub async fn why(&self, name: &str) -> Result<Placement, DaemonsError> {
+        self.ask((self.gate.node(), "why"), &name.to_owned(), PATIENCE).await
     }
 
     /// Changes the number of replicas that share the events of a daemon, and of the standbys of each if it is

@@ -18,6 +18,7 @@ use crate::history::History;
 use crate::journal::{self, open_history};
 use crate::need::{Assignee, Need, need};
 use crate::operator;
+use crate::placement::candidates;
 use crate::protocol::{Assign, Assignment, DaemonInfo};
 use crate::record::{DaemonCommand, Spec};
 use crate::replicas;
@@ -32,8 +33,6 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 /// The longest time without a look.
 const IDLE: Duration = Duration::from_secs(3_600);
-/// Time for which others are preferred to a node that was to be the host and was not.
-const BROKEN_TIME: Duration = Duration::from_secs(600);
 const NO_PLACE: &str = "no other node can run it";
 
 /// The answer of a node, and the number of the call.
@@ -145,13 +144,14 @@ impl<'a, M: Mesh> Controller<'a, M> {
     /// Asks nodes no more, for a while, that were to be the host and are not.
     fn forget_broken(&mut self, now: Instant) {
         let host = self.history.host;
+        if let Some(host) = host.and_then(|host| self.nodes.get_mut(&host)) {
+            host.become_host();
+        }
         let is_broken = |(node, nearby): &(&u64, &mut Assignee)| {
             Some(**node) != host && nearby.has_broken_its_word(now)
         };
         let broken = self.nodes.extract_if(.., |node, nearby| is_broken(&(node, nearby)));
-        let mut known = lock(&self.seen.broken);
-        known.extend(broken.map(|(node, _)| (node, now + BROKEN_TIME)));
-        known.retain(|_, until| *until > now);
+        broken.for_each(|(node, _)| self.mesh.avoid(node, "it did not start a daemon"));
     }
 
     /// Does something about what is missing. Returns why that is impossible now.
@@ -161,24 +161,29 @@ impl<'a, M: Mesh> Controller<'a, M> {
             return Ok(Err("the mesh is frozen".to_owned()));
         };
         let done = match need {
-            Need::Stay { .. } => self.move_to(None).await.map(Ok),
-            Need::Away { host } => match self.places(spec, host).await.first() {
-                Some(node) => self.move_to(Some(*node)).await.map(Ok),
+            Need::Stay { target } => {
+                self.mesh.avoid(target, "it did not take a daemon over");
+                operator::ask(self.mesh, self.name, DaemonCommand::Stay {}).await.map(Ok)
+            }
+            Need::Away { host } => match self.places(spec, Some(host)).await.first() {
+                Some(node) => {
+                    operator::ask(self.mesh, self.name, DaemonCommand::move_to(*node, &reason))
+                        .await
+                        .map(Ok)
+                }
                 None => Ok(Err(NO_PLACE.to_owned())),
             },
             Need::Host { lost } => {
-                let places = self.places(spec, lost.unwrap_or(0)).await;
+                // A node that answers has only refused this daemon.
+                if let Some(node) = lost.filter(|node| !self.mesh.hears(*node)) {
+                    self.mesh.avoid(node, "it fell silent while it ran a daemon");
+                }
+                let places = self.places(spec, lost).await;
                 Ok(self.ask(places, Some(self.history.incarnation)).await)
             }
             Need::Standby => {
-                let mut places = self.places(spec, 0).await;
+                let mut places = self.places(spec, None).await;
                 places.retain(|node| !self.nodes.contains_key(node));
-                // A standby on the machine of its host dies with it.
-                let used: Vec<String> =
-                    self.nodes.keys().filter_map(|node| self.mesh.machine(*node)).collect();
-                places.sort_by_cached_key(|node| {
-                    self.mesh.machine(*node).is_some_and(|own| used.contains(&own))
-                });
                 Ok(self.ask(places, None).await)
             }
         };
@@ -190,18 +195,11 @@ impl<'a, M: Mesh> Controller<'a, M> {
         done
     }
 
-    async fn move_to(&mut self, node: Option<u64>) -> Result<(), Fault> {
-        operator::ask(self.mesh, self.name, DaemonCommand::Target { node }).await
-    }
-
     /// Nodes other than `but` that can run the daemon, the best first: one that has the state ready, if there
     /// is one.
-    async fn places(&mut self, spec: &Spec, but: u64) -> Vec<u64> {
-        let mut places = self.mesh.candidates(self.name, spec, &self.history.group).await;
-        places.retain(|node| *node != but);
-        let is_ready = |node: &u64| self.nodes.get(node).is_some_and(Assignee::is_ready);
-        let broken = lock(&self.seen.broken);
-        places.sort_by_key(|node| (!is_ready(node), broken.contains_key(node)));
+    async fn places(&mut self, spec: &Spec, but: Option<u64>) -> Vec<u64> {
+        let mut places = candidates(self.mesh, self.name, spec, but).await;
+        places.sort_by_key(|node| !self.nodes.get(node).is_some_and(Assignee::is_ready));
         places
     }
 
@@ -257,7 +255,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
         let is_standby = nearby.is_standby;
         let (known, delay) = match answer {
             Ok(doing) => {
-                // Older nodes answer at once.
+                // A faulty node may answer at once.
                 let is_same = nearby.doing.as_ref() == Some(&doing);
                 nearby.hear(doing.clone());
                 (Some(doing), if is_same { RETRY } else { Duration::ZERO })

@@ -5,13 +5,14 @@ use std::time::Duration;
 use net_node::NodeId;
 use net_node::caps::Predicate;
 use net_redex::LogsError;
+use net_wire::schema::Wire;
 use tokio::time::Instant;
 
 use crate::node::{NATIVE, NodeWorld};
 use crate::operator::{self, read_history};
 use crate::orders::{check_replicas, check_standbys};
 use crate::protocol::{DaemonsError, DaemonsResult, NewDaemon};
-use crate::record::{Group, LogName, MAX_INPUTS, Spec};
+use crate::record::{Group, LogName, MAX_INPUTS, Record, Spec};
 use crate::replicas::check_names;
 use crate::world::{Fault, World};
 
@@ -34,15 +35,9 @@ pub(crate) async fn create(
     new: &NewDaemon,
 ) -> DaemonsResult<()> {
     check(world, caller, &new.program).await?;
-    let team = world.teams.as_ref().and_then(|teams| teams(caller)).unwrap_or_default();
+    let team = team_of(world, caller);
     let (spec, group) = (spec(new.clone(), team)?, group(new)?);
-    match read_history(world, daemon).await {
-        Ok(history) if history.spec.is_some() => {
-            return Err(DaemonsError::Exists(daemon.to_owned()));
-        }
-        Ok(_) | Err(Fault::Missing) => {}
-        Err(fault) => return Err(fault.into()),
-    }
+    check_name(world, daemon).await?;
     check_names(world, daemon, new.replicas).await?;
     check_requirements(world, &spec).await?;
     if !spec.output.is_empty() {
@@ -53,9 +48,23 @@ pub(crate) async fn create(
     for input in &spec.inputs {
         world.log(&input.name, &spec.team).await?;
     }
-    match operator::create(world, daemon, &spec, group).await? {
+    let grouped = group.into_iter().map(|group| Record::Grouped { group }).collect();
+    match operator::create(world, daemon, &spec, grouped).await? {
         true => Ok(()),
         false => Err(DaemonsError::Exists(daemon.to_owned())),
+    }
+}
+
+pub(crate) fn team_of(world: &NodeWorld, caller: NodeId) -> String {
+    world.teams.as_ref().and_then(|teams| teams(caller)).unwrap_or_default()
+}
+
+/// Refuses a name that a daemon has.
+pub(crate) async fn check_name(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
+    match read_history(world, daemon).await {
+        Ok(history) if history.spec.is_some() => Err(DaemonsError::Exists(daemon.to_owned())),
+        Ok(_) | Err(Fault::Missing) => Ok(()),
+        Err(fault) => Err(fault.into()),
     }
 }
 
@@ -71,13 +80,13 @@ fn group(new: &NewDaemon) -> DaemonsResult<Option<Group>> {
     })
 }
 
-fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
-    let NewDaemon { program, inputs, output, requires, replicas: _, standbys: _ } = new;
+pub(crate) fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
+    let NewDaemon { program, inputs, output, requires, key, replicas: _, standbys: _ } = new;
     if inputs.is_empty() || inputs.len() > MAX_INPUTS {
         return Err(DaemonsError::Invalid(format!("a daemon has 1 to {MAX_INPUTS} inputs")));
     }
     let (output, requires) = (output.unwrap_or_default(), requires.unwrap_or_default());
-    if inputs.contains(&output) {
+    if inputs.iter().any(|input| input.eq_ignore_ascii_case(&output)) {
         return Err(DaemonsError::Invalid("an input cannot be the output too".to_owned()));
     }
     if !requires.is_empty()
@@ -86,7 +95,15 @@ fn spec(new: NewDaemon, team: String) -> DaemonsResult<Spec> {
         return Err(DaemonsError::Invalid(error.to_string()));
     }
     let inputs = inputs.into_iter().map(|name| LogName { name }).collect();
-    Ok(Spec { program, inputs, output, requires, is_running: true, target: None, team })
+    if key.as_ref().is_some_and(|key| key.split('.').any(str::is_empty)) {
+        return Err(DaemonsError::Invalid(
+            "a key is the name of a field, such as user or user.id".to_owned(),
+        ));
+    }
+    let key = key.unwrap_or_default();
+    let spec =
+        Spec { program, inputs, output, requires, is_running: true, team, key, ..Spec::default() };
+    spec.check().map(|()| spec).map_err(|error| DaemonsError::Invalid(error.to_string()))
 }
 
 /// Refuses requirements that no node meets.
@@ -113,7 +130,7 @@ fn check_not_system(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
 }
 
 /// Refuses a log for outputs that others write.
-async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
+pub(crate) async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
     let log = match world.logs.open(output).await {
         Ok(log) => log,
         Err(LogsError::NotFound { .. }) => return Ok(()),
@@ -122,7 +139,7 @@ async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
     for other in world.daemons().await? {
         // A daemon that cannot be read now is no reason to refuse this one.
         let spec = read_history(world, &other).await.ok().and_then(|history| history.spec);
-        if spec.is_some_and(|spec| spec.output == output) {
+        if spec.is_some_and(|spec| spec.output.eq_ignore_ascii_case(output)) {
             let text = format!(
                 "the daemon {other:?} writes to the log {output:?}. Choose another output log"
             );

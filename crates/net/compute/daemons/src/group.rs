@@ -1,14 +1,16 @@
 //! Which replica of a daemon gets which events.
 //!
-//! The replicas of a group share the events of their inputs by sequence number. When their number changes, all
-//! of them stop at the place where they are. The new number counts from the furthest of these places on, so
-//! that no event is handled twice or by no replica.
+//! The replicas of a group share the events of their inputs by sequence number or by a key. When their number
+//! changes, all of them stop at the place where they are. The new number counts from the furthest of these
+//! places on, so that no event is handled twice or by no replica.
 //!
 //! Invariant: who gets an event that a replica has passed never changes.
 
 use std::ops::Range;
 
 use crate::history::History;
+use crate::key;
+use crate::program::Input;
 use crate::record::{DaemonCommand, Group, MAX_SHARES, Share};
 
 /// Replicas of a group.
@@ -83,7 +85,10 @@ impl Group {
             DaemonCommand::Start {}
             | DaemonCommand::Stop {}
             | DaemonCommand::Program { .. }
-            | DaemonCommand::Target { .. } => {
+            | DaemonCommand::Stay {}
+            | DaemonCommand::Move { .. }
+            | DaemonCommand::Unpin {}
+            | DaemonCommand::Skip { .. } => {
                 return false;
             }
         }
@@ -95,11 +100,32 @@ impl Group {
         self.shares.iter().flat_map(|share| &share.from).any(|place| *place > 0)
     }
 
-    /// Whether this replica gets an event.
-    pub(crate) fn gets(&self, input: usize, sequence: u64) -> bool {
+    /// How many replicas share an event.
+    fn count_at(&self, input: usize, sequence: u64) -> u32 {
         let share = self.shares.iter().rev().find(|share| at(&share.from, input) <= sequence);
-        let count = share.map_or(1, |share| share.count.max(1));
-        sequence % u64::from(count) == u64::from(self.index)
+        share.map_or(1, |share| share.count.max(1))
+    }
+
+    /// Whether this replica gets an event without a key.
+    pub(crate) fn gets(&self, input: usize, sequence: u64) -> bool {
+        sequence % u64::from(self.count_at(input, sequence)) == u64::from(self.index)
+    }
+
+    /// Whether this replica gets an event, by the value of a field if the event has it.
+    pub(crate) fn gets_by(&self, field: &str, event: &Input) -> bool {
+        let (input, sequence) = (event.input as usize, event.sequence);
+        match key::replica(field, &event.data, self.count_at(input, sequence)) {
+            Some(index) => index == self.index,
+            None => self.gets(input, sequence),
+        }
+    }
+
+    /// Whether this replica may get any event of a range, whatever their keys are.
+    pub(crate) fn may_get_any(&self, input: usize, events: &Range<u64>) -> bool {
+        let places = self.shares.iter().map(|share| at(&share.from, input)).chain([events.start]);
+        places
+            .filter(|place| events.contains(place))
+            .any(|place| self.count_at(input, place) > self.index)
     }
 
     /// Whether this replica gets any event of a range.

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::record::{DaemonCommand, Group, Record, Saved, Spec};
+use crate::limits::MAX_SKIPS;
+use crate::record::{DaemonCommand, Group, Move, Record, Saved, Skip, Spec};
 
 /// The last outputs, which may not be in their log yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,8 +18,6 @@ pub(crate) struct Last {
     pub(crate) outputs: Vec<Bytes>,
     /// Number of the record that has them.
     pub(crate) record: u64,
-    /// Whether their append has an id that follows from it. Older nodes give it another one.
-    pub(crate) has_id: bool,
 }
 
 /// The state of a daemon, folded from its history.
@@ -27,20 +26,16 @@ pub(crate) struct History {
     pub(crate) spec: Option<Spec>,
     pub(crate) incarnation: u64,
     pub(crate) host: Option<u64>,
-    /// The node that may claim the daemon after its host has released it.
-    pub(crate) heir: Option<u64>,
     /// A node that can take it over at once.
     pub(crate) ready: Option<u64>,
     pub(crate) saved: Option<Saved>,
-    /// For each input, the id of the log and the sequence number of the next event. Older nodes write no ids.
+    /// For each input, the id of the log and the sequence number of the next event.
     pub(crate) inputs: Vec<String>,
     pub(crate) read: Vec<u64>,
     /// The id of the output log; empty until a host has named it.
     pub(crate) output: String,
     pub(crate) output_at: u64,
     pub(crate) last: Last,
-    /// Whether the host gives such ids.
-    pub(crate) gives_ids: bool,
     /// How far the inputs were read each time, with the number of the record: steps that a program has yet to
     /// make.
     pub(crate) steps: VecDeque<(u64, Vec<u64>)>,
@@ -68,30 +63,21 @@ impl History {
     pub(crate) fn apply(&mut self, at: u64, record: Record) -> bool {
         match record {
             Record::Wanted { spec } => self.spec = Some(spec),
-            Record::Asked { ask } => {
-                let Some(spec) = &mut self.spec else { return false };
-                match ask {
-                    DaemonCommand::Start {} => {
-                        self.is_restarted |= self.stopped.is_some();
-                        (spec.is_running, self.stopped) = (true, None);
-                    }
-                    DaemonCommand::Stop {} => (spec.is_running, spec.target) = (false, None),
-                    DaemonCommand::Program { program } => spec.program = program,
-                    DaemonCommand::Target { node } => spec.target = node,
-                    ask => return self.group.apply(at, ask),
-                }
-                self.ready = self.ready.filter(|node| spec.target == Some(*node));
-            }
+            Record::Asked { ask } => return self.obey(at, ask),
             Record::Claimed { host, incarnation } => {
                 if incarnation != self.incarnation + 1 {
                     return false;
                 }
-                (self.incarnation, self.host, self.heir) = (incarnation, Some(host), None);
-                (self.ready, self.gives_ids) = (None, false);
-                if let Some(spec) = &mut self.spec {
-                    // The move is over, wherever the daemon is now.
-                    spec.target = None;
+                self.change_host(host);
+            }
+            Record::Handed { incarnation, heir, is_emitted } => {
+                if !self.is_host(incarnation) {
+                    return false;
                 }
+                if is_emitted {
+                    self.last.outputs.clear();
+                }
+                self.change_host(heir);
             }
             Record::Ran { incarnation, read, output_at, outputs } => {
                 if !self.is_host(incarnation) || !self.may_read(&read) {
@@ -100,7 +86,7 @@ impl History {
                 self.output_at = output_at + outputs.len() as u64;
                 if !outputs.is_empty() {
                     let outputs = outputs.into_iter().map(|one| one.data).collect();
-                    self.last = Last { at: output_at, outputs, record: at, has_id: self.gives_ids };
+                    self.last = Last { at: output_at, outputs, record: at };
                 }
                 self.read.clone_from(&read);
                 self.steps.push_back((at, read));
@@ -113,18 +99,18 @@ impl History {
                 self.saved = Some(saved);
             }
             Record::Ready { node } => self.ready = Some(node),
-            Record::Released { incarnation, heir } => {
+            Record::Released { incarnation } => {
                 if !self.is_host(incarnation) {
                     return false;
                 }
-                (self.host, self.heir) = (None, heir);
+                self.host = None;
             }
             Record::Noted { .. } => {}
             Record::Bound { inputs, read, stopped } => {
                 self.inputs = inputs.into_iter().map(|log| log.id).collect();
                 self.read = read;
                 self.stopped = (!stopped.is_empty()).then_some(stopped);
-                (self.is_restarted, self.is_incomplete, self.gives_ids) = (false, false, true);
+                (self.is_restarted, self.is_incomplete) = (false, false);
             }
             Record::Writes { output } => self.output = output.id,
             Record::Incomplete {} => self.is_incomplete = true,
@@ -137,6 +123,60 @@ impl History {
             }
         }
         true
+    }
+
+    fn change_host(&mut self, host: u64) {
+        (self.incarnation, self.host, self.ready) = (self.incarnation + 1, Some(host), None);
+        if let Some(spec) = &mut self.spec {
+            // The move is over, wherever the daemon is now.
+            spec.target = None;
+            spec.last_move.take_if(|change| change.to != host);
+        }
+    }
+
+    fn obey(&mut self, at: u64, ask: DaemonCommand) -> bool {
+        let Some(spec) = &mut self.spec else { return false };
+        match ask {
+            DaemonCommand::Start {} => {
+                self.is_restarted |= self.stopped.is_some();
+                (spec.is_running, self.stopped) = (true, None);
+            }
+            DaemonCommand::Stop {} => (spec.is_running, spec.target) = (false, None),
+            DaemonCommand::Program { program } => spec.program = program,
+            DaemonCommand::Stay {} => spec.target = None,
+            DaemonCommand::Unpin {} => (spec.target, spec.last_move) = (None, None),
+            DaemonCommand::Move { change } => {
+                (spec.target, spec.last_move) = (Some(change.to), Some(change));
+            }
+            DaemonCommand::Skip { skip } => {
+                // A node that repeats the steps must give the program each event that it once had.
+                let mut places = self.inputs.iter().zip(&self.read);
+                let is_handled =
+                    places.any(|(log, next)| *log == skip.log && *next > skip.sequence);
+                if is_handled || spec.skips.contains(&skip) {
+                    return false;
+                }
+                spec.skips.push(skip);
+                spec.skips.drain(..spec.skips.len().saturating_sub(MAX_SKIPS));
+            }
+            DaemonCommand::Scale { .. }
+            | DaemonCommand::Hold { .. }
+            | DaemonCommand::Share { .. } => {
+                return self.group.apply(at, ask);
+            }
+        }
+        self.ready = self.ready.filter(|node| spec.target == Some(*node));
+        true
+    }
+
+    /// The events that the program does not get.
+    pub(crate) fn skips(&self) -> &[Skip] {
+        self.spec.as_ref().map_or(&[], |spec| &spec.skips)
+    }
+
+    /// The move that has brought the daemon to its host, if one has.
+    pub(crate) fn arrival(&self) -> Option<&Move> {
+        self.spec.as_ref()?.last_move.as_ref().filter(|change| self.host == Some(change.to))
     }
 
     /// Whether the host may have read so far. While the replica is held, it can only give outputs another
@@ -201,10 +241,10 @@ mod tests {
         assert!(says(3, ran(1, 5)));
         assert!(says(4, Record::Claimed { host: 8, incarnation: 2 }));
         assert!(!says(5, ran(1, 9)), "the host before");
-        assert!(!says(6, Record::Released { incarnation: 1, heir: Some(7) }));
-        assert!(says(7, Record::Released { incarnation: 2, heir: Some(7) }));
+        assert!(!says(6, Record::Released { incarnation: 1 }));
+        assert!(says(7, Record::Released { incarnation: 2 }));
         assert!(!says(8, ran(2, 9)), "it was released");
-        assert_eq!((history.host, history.heir, history.read), (None, Some(7), vec![5]));
+        assert_eq!((history.host, history.read), (None, vec![5]));
     }
 
     /// In each phase of a move: what no one may say then has no effect, neither from an old host nor from one
@@ -218,17 +258,17 @@ mod tests {
             requires: String::new(),
             is_running: true,
             target: None,
-            team: String::new(),
+            ..Spec::default()
         };
         let story = [
             Record::Wanted { spec },
             Record::Claimed { host: 1, incarnation: 1 },
             ran(1, 1),
             Record::Claimed { host: 2, incarnation: 2 },
-            Record::Asked { ask: DaemonCommand::Target { node: Some(3) } },
+            Record::Asked { ask: DaemonCommand::move_to(3, "test") },
             Record::Ready { node: 3 },
-            Record::Released { incarnation: 2, heir: Some(3) },
-            Record::Claimed { host: 3, incarnation: 3 },
+            Record::Handed { incarnation: 2, heir: 3, is_emitted: true },
+            Record::Released { incarnation: 3 },
         ];
         let mut history = History::default();
         for (at, record) in (0..).zip(story) {
@@ -238,8 +278,11 @@ mod tests {
             for incarnation in (0..6).filter(|one| is_free || *one != present) {
                 let before = history.clone();
                 assert!(!history.apply(at, ran(incarnation, 9)), "{at} {incarnation}");
-                let released = Record::Released { incarnation, heir: Some(9) };
+                let released = Record::Released { incarnation };
                 assert!(!history.apply(at, released), "{at} {incarnation}");
+                assert!(
+                    !history.apply(at, Record::Handed { incarnation, heir: 9, is_emitted: true })
+                );
                 if incarnation != present + 1 {
                     assert!(!history.apply(at, Record::Claimed { host: 9, incarnation }));
                 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant as Clock, timeout};
 use crate::backoff::RestartDelay;
 use crate::host::{Host, HostFault, Local, Signal};
 use crate::operator::{abandon, read_history};
+use crate::placement::Vitals;
 use crate::protocol::Assignment;
 use crate::world::{Fault, World};
 
@@ -33,6 +34,7 @@ pub(crate) struct Hosts<W: World> {
     slots: Mutex<BTreeMap<String, Slot>>,
     /// Whether the node takes no more daemons.
     is_closed: AtomicBool,
+    pub(crate) vitals: Mutex<Vitals>,
 }
 
 struct Slot {
@@ -49,7 +51,12 @@ impl Drop for Slot {
 
 impl<W: World> Hosts<W> {
     pub(crate) fn new(world: W) -> Self {
-        Self { world, slots: Mutex::default(), is_closed: AtomicBool::new(false) }
+        Self {
+            world,
+            slots: Mutex::default(),
+            vitals: Mutex::new(Vitals::new(Clock::now())),
+            is_closed: AtomicBool::new(false),
+        }
     }
 
     /// Has this node look after a daemon, as its host or beside it. `gone` is the incarnation whose host is
@@ -109,6 +116,23 @@ impl<W: World> Hosts<W> {
         }
     }
 
+    /// Starts the program of a daemon again. Unless that is forced, it saves its state first.
+    pub(crate) fn restart(&self, name: &str, is_forced: bool) {
+        let mut slots = lock(&self.slots);
+        let Some(slot) = slots.get_mut(name) else { return };
+        slot.signal.send_modify(|signal| signal.restarts += 1);
+        if is_forced {
+            let tended = tend(
+                self.world.clone(),
+                name.to_owned(),
+                slot.signal.subscribe(),
+                slot.local.clone(),
+            );
+            slot.task.abort();
+            slot.task = tokio::spawn(tended);
+        }
+    }
+
     /// Saves all daemons and lets other nodes have them. Returns once that is done.
     pub(crate) async fn leave(&self) {
         self.close(true);
@@ -125,6 +149,15 @@ impl<W: World> Hosts<W> {
         let slots = lock(&self.slots);
         let running = slots.iter().filter(|(_, slot)| !slot.task.is_finished());
         running.map(|(name, slot)| (name.clone(), slot.local.borrow().clone())).collect()
+    }
+
+    /// What the node does for one daemon.
+    pub(crate) fn get(&self, name: &str) -> Option<Local> {
+        let slots = lock(&self.slots);
+        slots
+            .get(name)
+            .filter(|slot| !slot.task.is_finished())
+            .map(|slot| slot.local.borrow().clone())
     }
 
     /// Does nothing more for any daemon. Others find that out.
@@ -198,6 +231,7 @@ async fn rest<W: World>(
     wait: Duration,
 ) -> bool {
     let until = Clock::now() + wait;
+    let gone = signal.borrow().gone;
     let before = read_history(world, name).await.ok().and_then(|history| history.spec);
     while Clock::now() < until {
         let time = RETRY.min(until.saturating_duration_since(Clock::now()));
@@ -208,7 +242,7 @@ async fn rest<W: World>(
             // The program does not run, so there is nothing to save.
             return abandon(world, name).await.is_err();
         }
-        if spec.is_some() && spec != before {
+        if spec.is_some() && spec != before || signal.borrow().gone != gone {
             return true;
         }
     }

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use crate::history::History;
 use crate::probe::Probe;
 use crate::program::Input;
+use crate::record::Skip;
 use crate::world::{Fault, Follow, Journal, World};
 
 /// Events that are handled together, and about how many bytes of them.
@@ -119,6 +120,10 @@ impl<L: Journal> Reader<L> {
         Ok((self.log.end().await? <= self.next).then_some(Cause::Recovered))
     }
 
+    fn is_skipped(&self, skips: &[Skip], sequence: u64) -> bool {
+        skips.iter().any(|skip| skip.sequence == sequence && skip.log == self.id)
+    }
+
     /// Whether another log has the name now.
     fn is_replaced(&self) -> bool {
         self.id != self.log.id()
@@ -183,6 +188,11 @@ impl<L: Journal> Inputs<L> {
         self.all.iter().map(|reader| reader.id.clone()).collect()
     }
 
+    /// Whether an event is among the skipped ones.
+    pub(crate) fn is_skipped(&self, skips: &[Skip], event: &Input) -> bool {
+        self.all.get(event.input as usize).is_some_and(|it| it.is_skipped(skips, event.sequence))
+    }
+
     /// Names of inputs that are other logs than before.
     pub(crate) fn replaced(&self) -> Vec<String> {
         let replaced = self.all.iter().filter(|reader| reader.is_replaced());
@@ -228,8 +238,8 @@ impl<L: Journal> Inputs<L> {
         readers.filter_map(|(input, reader)| reader.pass_gap(input, u64::MAX)).collect()
     }
 
-    /// The events of the next step, a share of each input.
-    pub(crate) fn take(&mut self) -> Vec<Input> {
+    /// The events of the next step, a share of each input. A skipped event ends the step.
+    pub(crate) fn take(&mut self, skips: &[Skip]) -> Vec<Input> {
         let (mut events, inputs) = (Vec::new(), self.all.len().max(1));
         for (input, reader) in (0..).zip(&mut self.all) {
             let (mut count, mut bytes) = (0, 0);
@@ -238,7 +248,11 @@ impl<L: Journal> Inputs<L> {
                 && let Some(event) = reader.pop(input)
             {
                 (count, bytes) = (count + 1, bytes + event.data.len());
+                let is_skipped = reader.is_skipped(skips, event.sequence);
                 events.push(event);
+                if is_skipped {
+                    return events;
+                }
             }
         }
         events

@@ -36,9 +36,12 @@ pub(crate) async fn open_history<L: Journal>(
                 (older, next) = (older.min(event.follows), event.seq + 1);
             }
         }
-        if from == 0 && end > 0 && records.is_empty() {
-            let text = "the daemon was created under another mesh secret, and cannot continue. Remove its history with \
-                        `net-mesh log rm daemon/NAME`, and run it again";
+        let has_spec = |(_, record): &(u64, Record)| {
+            matches!(record, Record::Wanted { .. } | Record::Kept { .. })
+        };
+        if from == 0 && end > 0 && !records.iter().any(has_spec) {
+            let text = "the daemon was created under another mesh secret or by an older version, and cannot continue. \
+                        Remove its history with `net-mesh log rm daemon/NAME`, and run it again";
             return Err(Fault::Final(text.to_owned()));
         }
         let saved = records.iter().enumerate().rev().find_map(|(at, (_, record))| match record {
@@ -50,8 +53,10 @@ pub(crate) async fn open_history<L: Journal>(
             Some((saved, after)) if saved.since >= from => {
                 let since = saved.since;
                 history = History::from(saved);
-                // The host that has saved it says more of itself there.
-                history.gives_ids = matches!(after, Some((_, Record::Bound { .. })));
+                // Commands between the snapshot and its record are judged by the ids of the inputs.
+                if let Some((_, Record::Bound { inputs, .. })) = after {
+                    history.inputs = inputs.iter().map(|log| log.id.clone()).collect();
+                }
                 since
             }
             _ if from == 0 => 0,

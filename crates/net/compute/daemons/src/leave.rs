@@ -1,30 +1,22 @@
-//! Emptying a node, and what it has room for.
+//! Emptying a node.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::group::group_of;
 use crate::hosts::Hosts;
 use crate::node::NodeWorld;
 use crate::operator::{self, read_history};
 use crate::orders::check_freeze;
-use crate::protocol::{DaemonsResult, NodeCapacity};
-use crate::record::{DaemonCommand, Group, Spec};
+use crate::placement::candidates;
+use crate::protocol::DaemonsResult;
+use crate::record::{DaemonCommand, Spec};
 use crate::server::{LEAVE, closed};
 use crate::supervisor::Mesh;
 use crate::world::World;
 
 /// Time between two looks at daemons that are to move.
 const LOOK: Duration = Duration::from_millis(250);
-
-/// What a node has, for those that look for a place for a daemon.
-pub(crate) fn room<W: World>(hosts: &Hosts<W>, daemon: &str) -> NodeCapacity {
-    let (all, group) = (hosts.list(), group_of(daemon).0);
-    let siblings = all.keys().filter(|name| *name != daemon && group_of(name).0 == group).count();
-    let done = all.get(daemon).and_then(|local| local.done);
-    NodeCapacity { daemons: all.len() as u64, siblings: siblings as u64, done }
-}
 
 /// The daemons of a node that is to have none, and why each is still there.
 pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
@@ -43,8 +35,8 @@ pub(crate) async fn remaining(world: &NodeWorld) -> Vec<(String, String)> {
         let reason = match spec.target.filter(|target| *target != own) {
             Some(target) => format!("it is moving to {}", world.title(target)),
             None => {
-                let places = world.candidates(&name, spec, &history.group).await;
-                match places.iter().any(|node| *node != own) {
+                let places = candidates(world, &name, spec, Some(own)).await;
+                match !places.is_empty() {
                     true => "it moves next".to_owned(),
                     false if spec.requires.is_empty() => "no other node runs daemons".to_owned(),
                     false => format!("no other node has `{}`", spec.requires),
@@ -72,7 +64,7 @@ pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> DaemonsResult<Ve
             let Ok(history) = read_history(world, &name).await else { continue };
             match history.spec.as_ref().filter(|_| history.host == Some(own)) {
                 Some(spec) if spec.target.is_none() => {
-                    move_away(world, &name, spec, &history.group).await?;
+                    move_away(world, &name, spec).await?;
                 }
                 Some(_) => {}
                 // A standby: the node that cares for the daemon finds another one.
@@ -88,14 +80,14 @@ pub(crate) async fn drain(world: &NodeWorld, time: Duration) -> DaemonsResult<Ve
     Ok(left)
 }
 
-async fn move_away(world: &NodeWorld, name: &str, spec: &Spec, group: &Group) -> DaemonsResult<()> {
-    let others = world.candidates(name, spec, group).await;
-    let Some(to) = others.into_iter().find(|node| *node != world.own()) else { return Ok(()) };
+async fn move_away(world: &NodeWorld, name: &str, spec: &Spec) -> DaemonsResult<()> {
+    let others = candidates(world, name, spec, Some(world.own())).await;
+    let Some(to) = others.into_iter().next() else { return Ok(()) };
     let reason = format!("its host {} is drained", world.title(world.own()));
     let Some(begun) = world.reconciler.begin("move daemon", name, &reason) else {
         return check_freeze(world).await;
     };
-    let asked = operator::ask(world, name, DaemonCommand::Target { node: Some(to) }).await;
+    let asked = operator::ask(world, name, DaemonCommand::move_to(to, &reason)).await;
     begun.end(asked.clone().map_err(|fault| fault.to_string()));
     Ok(asked?)
 }

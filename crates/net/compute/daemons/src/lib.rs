@@ -7,7 +7,7 @@
 //! A node becomes the host by a record in the history, and every record is appended only where its author
 //! believes the history to end ([`append_at`](net_redex::Log::append_at)). So a host that was replaced cannot
 //! say anything more, and emits nothing. A daemon moves in the same way: the next host makes the same steps
-//! beside the present one until that releases the daemon.
+//! beside the present one until that hands the daemon over.
 //!
 //! Invariants: of each input event the outputs are emitted once, whatever is lost, delayed, repeated or killed,
 //! as long as a majority of the logs' replicas lives. A program that gets the same events in the same order has
@@ -21,12 +21,15 @@ mod client;
 mod controller;
 mod create;
 mod dependence;
+mod forks;
 mod group;
 mod history;
 mod host;
 mod hosts;
 mod inputs;
+mod interventions;
 mod journal;
+mod key;
 mod leave;
 mod letter;
 pub mod limits;
@@ -35,6 +38,7 @@ mod need;
 mod node;
 mod operator;
 mod orders;
+mod peers;
 mod placement;
 mod probe;
 mod program;
@@ -51,9 +55,12 @@ mod world;
 pub use access::{Admission, Intent};
 pub use client::{Daemons, history_of, is_chained, line_of};
 pub use dependence::Dependence;
+pub use forks::Ancestor;
+pub use interventions::Interventions;
 pub use net_wasm::run_compiler;
 pub use node::Factory;
-pub use protocol::{DaemonInfo, DaemonsError, NewDaemon};
+pub use placement::{Avoided, NodeScore, Placement};
+pub use protocol::{DaemonInfo, DaemonsError, NewDaemon, NewFork, Progress};
 pub use server::{DaemonHost, HostOptions};
 
 /// Whether a name of a blob keeps the program or the state of a daemon.

@@ -68,6 +68,11 @@ impl Assignee {
         (self.promised, self.is_standby) = (Some(now), false);
     }
 
+    /// It is the host, so it has kept its word, also if the daemon moves on.
+    pub(crate) fn become_host(&mut self) {
+        (self.promised, self.is_standby) = (None, false);
+    }
+
     pub(crate) fn is_lost(&self) -> bool {
         self.misses >= MISSES
     }
@@ -133,7 +138,7 @@ pub(crate) fn need(
     now: Instant,
 ) -> Found {
     let mut found = Found::default();
-    let host = history.host.or(history.heir);
+    let host = history.host;
     let is_lost = |node: u64| nodes.get(&node).is_some_and(Assignee::is_lost);
     found.keeps.extend(host.map(|host| (host, false)));
     let promised = nodes.iter().filter_map(|(node, nearby)| {
@@ -189,7 +194,7 @@ mod tests {
             requires: String::new(),
             is_running: true,
             target: None,
-            team: String::new(),
+            ..Spec::default()
         };
         history.apply(0, Record::Wanted { spec });
         history.apply(1, Record::Asked { ask: DaemonCommand::Scale { replicas: 1, standbys } });
@@ -240,7 +245,7 @@ mod tests {
         ]);
         let found = need(&self::history(Some(6), 1), &beside, &conditions, now);
         assert_eq!((found.need, found.keeps.contains_key(&7)), (Some(Need::Standby), false));
-        history.apply(3, Record::Asked { ask: DaemonCommand::Target { node: Some(8) } });
+        history.apply(3, Record::Asked { ask: DaemonCommand::move_to(8, "test") });
         let found = need(&history, &nodes, &conditions, now);
         assert_eq!((found.need, found.keeps.contains_key(&8)), (None, true));
     }

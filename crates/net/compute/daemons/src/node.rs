@@ -5,26 +5,20 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::iter;
 use net_blobs::{BlobError, Blobs, KeepOptions};
 use net_daemon::MeshDaemon;
-use net_node::{MeshNode, NodeId, RpcError, Status};
+use net_node::{MeshNode, NodeId};
 use net_reconcile::Reconciler;
 use net_redex::{Log, Logs, LogsError, Position, Settings, Tail};
 use net_types::lock;
-use tokio::time::timeout;
 
 use crate::hosts::Hosts;
 use crate::limits::MAX_DAEMON_STATE_BYTES;
 use crate::modules::Modules;
-use crate::placement::order;
+use crate::placement::CpuMeter;
 use crate::program::{Crash, Native, Program};
-use crate::protocol::{
-    Assign, Assignment, CONTROL, DaemonsError, DaemonsResult, Ensure, GROUPS, HOSTS, NodeCapacity,
-};
-use crate::record::{Group, Spec, State};
-use crate::supervisor::Mesh;
+use crate::protocol::{CONTROL, DaemonsError, DaemonsResult};
+use crate::record::State;
 use crate::world::{Events, Fault, Follow, Journal, World};
 use crate::{Admission, HostOptions, Intent};
 
@@ -36,12 +30,6 @@ const HISTORY_BYTES: u64 = 1 << 30;
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Time until a log is read again that could not be.
 const RETRY: Duration = Duration::from_millis(200);
-/// Time for a node to say that it does something else for a daemon; it answers after a minute anyway.
-const ATTEND_TIME: Duration = Duration::from_secs(70);
-/// Time for a node to say what room it has. Others are preferred to one that is slower.
-const ROOM_TIME: Duration = Duration::from_millis(300);
-/// Nodes that are asked for it at once.
-const MAX_ASKED: usize = 64;
 /// Start of the names of programs that are types of the node's own program.
 pub(crate) const NATIVE: &str = "native:";
 
@@ -64,6 +52,8 @@ pub(crate) struct Parts {
     /// Empty once the node runs no daemons any more: what makes them may hold much.
     pub(crate) natives: Mutex<BTreeMap<String, Factory>>,
     pub(crate) modules: Modules,
+    pub(crate) fork_turn: tokio::sync::Mutex<()>,
+    pub(crate) cpu: Mutex<CpuMeter>,
     admission: Option<Admission>,
     pub(crate) teams: Option<net_blobs::Teams>,
     pub(crate) reconciler: Reconciler,
@@ -215,6 +205,8 @@ impl NodeWorld {
             reconciler: options.reconciler,
             audit: options.audit,
             objections: options.objections,
+            cpu: Mutex::new(CpuMeter::new()),
+            fork_turn: tokio::sync::Mutex::default(),
             hosts: OnceLock::new(),
         }))
     }
@@ -241,8 +233,22 @@ impl NodeWorld {
         Q: serde::Serialize + Sync,
         A: serde::de::DeserializeOwned,
     {
+        self.call_within((node, method), request, ANSWER_TIME).await
+    }
+
+    /// The same for work that takes longer.
+    pub(crate) async fn call_within<Q, A>(
+        &self,
+        (node, method): (u64, &str),
+        request: &Q,
+        time: Duration,
+    ) -> DaemonsResult<A>
+    where
+        Q: serde::Serialize + Sync,
+        A: serde::de::DeserializeOwned,
+    {
         let peer = NodeId(node);
-        let client = self.node.client(CONTROL).at(peer).deadline(ANSWER_TIME);
+        let client = self.node.client(CONTROL).at(peer).deadline(time);
         let answer =
             self.node.while_alive(peer, client.call::<Q, DaemonsResult<A>>(method, request));
         let silent = || Fault::Passing(format!("node {peer} does not answer")).into();
@@ -250,16 +256,6 @@ impl NodeWorld {
             Some(Ok(answer)) => answer,
             Some(Err(_)) | None => Err(silent()),
         }
-    }
-}
-
-impl NodeWorld {
-    /// The same with a node of an older version, which answers at once.
-    async fn attend_older(&self, node: u64, attend: Assign) -> Result<Assignment, Fault> {
-        let Assign { daemon, gone, .. } = attend;
-        self.call::<_, ()>(node, "ensure", &Ensure { daemon: daemon.clone(), gone }).await?;
-        let doing = self.call::<_, Option<Assignment>>(node, "doing", &daemon).await?;
-        doing.ok_or_else(|| Fault::Passing("the node does nothing for it".to_owned()))
     }
 }
 
@@ -361,74 +357,5 @@ impl World for NodeWorld {
                 Err(_) => std::future::pending().await,
             },
         }
-    }
-}
-
-impl Mesh for NodeWorld {
-    async fn led(&self, known: Option<u64>) -> (u64, Vec<String>) {
-        let (answer, led) = self.logs.leading(known).await;
-        let daemon = |log: &String| log.strip_prefix("daemon/").map(str::to_owned);
-        (answer, led.iter().filter_map(daemon).collect())
-    }
-
-    async fn candidates(&self, daemon: &str, spec: &Spec, group: &Group) -> Vec<u64> {
-        let conditions = self.reconciler.conditions();
-        let mut nodes = self.able(spec);
-        if *group != Group::default() {
-            let takers = self.node.providers(&format!("{HOSTS}.{GROUPS}"));
-            nodes.retain(|node| takers.contains(node));
-        }
-        nodes.retain(|node| conditions.takes_work(*node) && !self.node.is_silent(*node));
-        let holders = match spec.inputs.first() {
-            Some(input) => self.logs.holders(&input.name).await.unwrap_or_default(),
-            None => Vec::new(),
-        };
-        let asked = iter(nodes).map(|node| async move {
-            let name = daemon.to_owned();
-            let room = self.call::<_, NodeCapacity>(node.0, "room", &name);
-            (node, timeout(ROOM_TIME, room).await.ok().and_then(Result::ok))
-        });
-        let rooms = asked.buffer_unordered(MAX_ASKED).collect().await;
-        order(daemon, rooms, &holders, |node| self.machine(node.0))
-            .into_iter()
-            .map(|node| node.0)
-            .collect()
-    }
-
-    fn attend(
-        &self,
-        node: u64,
-        attend: Assign,
-    ) -> impl Future<Output = Result<Assignment, Fault>> + Send + 'static {
-        let world = self.clone();
-        async move {
-            let client = world.node.client(CONTROL).at(NodeId(node)).deadline(ATTEND_TIME);
-            let answer = client.call::<_, DaemonsResult<Assignment>>("attend", &attend);
-            match world.node.while_alive(NodeId(node), answer).await {
-                Some(Ok(answer)) => Ok(answer?),
-                Some(Err(RpcError::ServerError { status: Status::NOT_FOUND, .. })) => {
-                    world.attend_older(node, attend).await
-                }
-                Some(Err(error)) => Err(Fault::Passing(error.to_string())),
-                None => Err(Fault::Passing("it does not answer".to_owned())),
-            }
-        }
-    }
-
-    fn hears(&self, node: u64) -> bool {
-        !self.node.is_silent(NodeId(node))
-    }
-
-    fn reconciler(&self) -> &Reconciler {
-        &self.reconciler
-    }
-
-    fn machine(&self, node: u64) -> Option<String> {
-        self.node.machine_of(NodeId(node))
-    }
-
-    fn title(&self, node: u64) -> String {
-        // Commands put the name of its machine in place of the id.
-        format!("node {}", NodeId(node))
     }
 }

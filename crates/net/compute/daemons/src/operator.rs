@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::history::History;
 use crate::journal::{name, open_history};
 use crate::letter;
-use crate::record::{DaemonCommand, Group, Record, Spec};
+use crate::record::{DaemonCommand, Record, Spec};
 use crate::world::{Fault, Journal, World};
 
 const PAUSE: Duration = Duration::from_millis(50);
@@ -18,19 +18,17 @@ pub(crate) async fn read_history<W: World>(world: &W, daemon: &str) -> Result<Hi
     Ok(open_history(&log, world.seed(daemon)).await?.0)
 }
 
-/// Creates a daemon, as a part of a group if there is one. Returns false if there is another daemon of its
-/// name.
+/// Creates a daemon whose history begins with further records. Returns false if another daemon has its name.
 pub(crate) async fn create<W: World>(
     world: &W,
     daemon: &str,
     spec: &Spec,
-    group: Option<Group>,
+    more: Vec<Record>,
 ) -> Result<bool, Fault> {
     let log = world.log(&name(daemon), &spec.team).await?;
     let mut last = None;
     let records = [Record::Wanted { spec: spec.clone() }];
-    let grouped = group.map(|group| Record::Grouped { group });
-    let records: Vec<Record> = records.into_iter().chain(grouped).collect();
+    let records: Vec<Record> = records.into_iter().chain(more).collect();
     for _ in 0..ATTEMPTS {
         let (history, chain, next) = open_history(&log, world.seed(daemon)).await?;
         if let Some(known) = history.spec {
@@ -70,7 +68,7 @@ pub(crate) async fn abandon<W: World>(world: &W, daemon: &str) -> Result<(), Fau
         if history.host != Some(world.own()) {
             return Ok(());
         }
-        let released = Record::Released { incarnation: history.incarnation, heir: None };
+        let released = Record::Released { incarnation: history.incarnation };
         match log.append_at(next, chain.next(&[released])).await {
             Ok(_) => return Ok(()),
             Err(Fault::Moved(_)) => {}

@@ -10,14 +10,15 @@ use tokio::time::Instant;
 use crate::access::of_program;
 use crate::create::{check, create};
 use crate::group::{MAX_REPLICAS, MAX_STANDBYS, group_of};
-use crate::journal;
+use crate::history::History;
 use crate::node::NodeWorld;
 use crate::operator::{self, read_history};
 use crate::protocol::{DaemonsError, DaemonsResult, Order, OrderKind};
-use crate::record::DaemonCommand;
+use crate::record::{DaemonCommand, Move, Spec};
 use crate::replicas::check_names;
-use crate::show::show;
+use crate::show::{crash, doing, show};
 use crate::world::{Fault, World};
+use crate::{forks, journal};
 
 /// Time for a daemon to end that was stopped, before it is removed, and between two looks at it.
 const STOP_TIME: Duration = Duration::from_secs(10);
@@ -29,6 +30,14 @@ pub(crate) async fn exists(world: &NodeWorld, daemon: &str) -> DaemonsResult<()>
         Err(LogsError::NotFound { .. }) => Err(DaemonsError::NotFound(daemon.to_owned())),
         Err(error) => Err(Fault::from(error).into()),
     }
+}
+
+/// The history and the settings of a daemon.
+pub(crate) async fn find(world: &NodeWorld, daemon: &str) -> DaemonsResult<(History, Spec)> {
+    exists(world, daemon).await?;
+    let history = read_history(world, daemon).await?;
+    let spec = history.spec.clone().ok_or_else(|| DaemonsError::NotFound(daemon.to_owned()))?;
+    Ok((history, spec))
 }
 
 /// Refuses changes while the mesh is frozen.
@@ -52,7 +61,15 @@ impl From<&DaemonsError> for Failed {
 
 /// An order in the words of the audit.
 pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
-    let verb = match order.wish {
+    let name = &*order.daemon;
+    let verb = match &order.wish {
+        OrderKind::Fork(new) => {
+            return (["fork", "forked"], format!("the daemon {} as {name}", new.parent));
+        }
+        OrderKind::Skip { event } => {
+            return (["skip", "skipped"], format!("event {event} of the daemon {name}"));
+        }
+        OrderKind::Unpin => ["unpin", "unpinned"],
         OrderKind::Create(_) => ["create", "created"],
         OrderKind::Start => ["start", "started"],
         OrderKind::Stop => ["stop", "stopped"],
@@ -60,37 +77,38 @@ pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
         OrderKind::Move { .. } => ["move", "moved"],
         OrderKind::Scale { .. } => ["scale", "scaled"],
     };
-    (verb, format!("the daemon {}", &*order.daemon))
+    (verb, format!("the daemon {name}"))
 }
 
 /// Writes into the history of a daemon what an operator wants.
 pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> DaemonsResult<()> {
     check_freeze(world).await?;
     let Order { daemon, wish } = order;
-    if let OrderKind::Create(new) = wish {
-        create(world, caller, daemon, new).await?;
-        return Ok(());
-    }
-    exists(world, daemon).await?;
     match wish {
+        OrderKind::Create(_) | OrderKind::Fork(_) => {}
         OrderKind::Stop => check_first(world, daemon, "stop").await?,
         OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
         OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
-        OrderKind::Create(_) | OrderKind::Start | OrderKind::Move { .. } => {}
+        OrderKind::Start | OrderKind::Move { .. } | OrderKind::Unpin | OrderKind::Skip { .. } => {
+            exists(world, daemon).await?;
+        }
     }
     let ask = match wish {
-        OrderKind::Create(_) | OrderKind::Start => DaemonCommand::Start {},
+        OrderKind::Create(new) => return create(world, caller, daemon, new).await,
+        OrderKind::Fork(new) => return forks::create(world, caller, daemon, new).await,
+        OrderKind::Start => DaemonCommand::Start {},
         OrderKind::Stop => DaemonCommand::Stop {},
         OrderKind::Update { program } => {
-            let spec = read_history(world, daemon).await?.spec;
-            let spec = spec.ok_or_else(|| DaemonsError::NotFound(daemon.to_string()))?;
+            let (_, spec) = find(world, daemon).await?;
             let inputs: Vec<String> = spec.inputs.iter().map(|log| log.name.clone()).collect();
             let output = Some(spec.output.as_str()).filter(|log| !log.is_empty());
             of_program(world, caller, &inputs, output)?;
             check(world, caller, program).await?;
             DaemonCommand::Program { program: program.clone() }
         }
-        OrderKind::Move { to } => DaemonCommand::Target { node: Some(*to) },
+        OrderKind::Move { to } => pin(world, daemon, NodeId(*to)).await?,
+        OrderKind::Unpin => DaemonCommand::Unpin {},
+        OrderKind::Skip { event } => skip(world, daemon, *event).await?,
         OrderKind::Scale { replicas, standbys } => {
             let group = read_history(world, daemon).await?.group;
             check_replicas(*replicas)?;
@@ -102,6 +120,41 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
     };
     operator::ask(world, daemon, ask).await?;
     Ok(())
+}
+
+/// The command that moves a daemon to a node and keeps it there.
+async fn pin(world: &NodeWorld, daemon: &str, to: NodeId) -> DaemonsResult<DaemonCommand> {
+    let requires =
+        read_history(world, daemon).await?.spec.map(|spec| spec.requires).unwrap_or_default();
+    if !world.reconciler.conditions().takes_work(to) {
+        return Err(DaemonsError::Invalid(format!(
+            "node {to} is out of service. See: net-mesh admin ls"
+        )));
+    }
+    if !requires.is_empty()
+        && !requires.parse().is_ok_and(|requires| world.matching(&requires).contains(&to))
+    {
+        return Err(DaemonsError::Invalid(format!(
+            "node {to} does not meet the requirement `{requires}`"
+        )));
+    }
+    let reason = "a person chose the node".to_owned();
+    Ok(DaemonCommand::Move { change: Move { to: to.0, reason, is_pinned: true } })
+}
+
+/// The command that skips an event, if the daemon crashes at it.
+async fn skip(world: &NodeWorld, daemon: &str, event: u64) -> DaemonsResult<DaemonCommand> {
+    let history = read_history(world, daemon).await?;
+    let progress = match history.host {
+        Some(host) => doing(world, host, daemon).await?,
+        None => None,
+    };
+    let skip = progress.and_then(|it| crash(&history, &it)).filter(|it| it.sequence == event);
+    skip.map(|skip| DaemonCommand::Skip { skip }).ok_or_else(|| {
+        DaemonsError::Invalid(format!(
+            "the daemon does not crash at event {event}. See: net-mesh daemon status {daemon}"
+        ))
+    })
 }
 
 pub(crate) fn check_standbys(standbys: u32) -> DaemonsResult<()> {
@@ -122,6 +175,7 @@ pub(crate) fn check_replicas(replicas: u32) -> DaemonsResult<()> {
 
 /// Refuses to change one replica without its group: its share of the events would have no replica, or two.
 async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResult<()> {
+    exists(world, daemon).await?;
     let (group, index) = group_of(daemon);
     if index == 0 || read_history(world, daemon).await?.group.index == 0 {
         return Ok(());
@@ -138,7 +192,6 @@ async fn check_first(world: &NodeWorld, daemon: &str, verb: &str) -> DaemonsResu
 /// Removes a daemon that was stopped, with its replicas.
 pub(crate) async fn remove(world: &NodeWorld, daemon: &str) -> DaemonsResult<()> {
     check_freeze(world).await?;
-    exists(world, daemon).await?;
     check_first(world, daemon, "rm").await?;
     let is_first = read_history(world, daemon).await?.group.index == 0;
     let is_replica = |name: &String| is_first && name != daemon && group_of(name).0 == daemon;

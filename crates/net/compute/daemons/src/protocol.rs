@@ -18,8 +18,8 @@ use crate::world::Fault;
 pub(crate) const HOSTS: &str = "net.daemon-runners";
 /// Its method, which says that the node takes daemons.
 pub(crate) const TAKES: &str = "takes";
-/// Its method, which says that the node also runs replicas and standbys.
-pub(crate) const GROUPS: &str = "groups";
+/// Its method that all these nodes have.
+pub(crate) const PING: &str = "ping";
 /// The method by which a node tells how a daemon is that it cares for.
 pub(crate) const SEEN: &str = "seen";
 /// The service that answers all else. Only nodes that know this one call it.
@@ -81,14 +81,6 @@ pub(crate) enum Drain {
     End,
 }
 
-/// Look after a daemon.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Ensure {
-    pub(crate) daemon: String,
-    /// The incarnation whose host is believed to be gone.
-    pub(crate) gone: Option<u64>,
-}
-
 /// Look after a daemon, and answer once that differs from what is `known`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Assign {
@@ -100,15 +92,43 @@ pub(crate) struct Assign {
     pub(crate) known: Option<Assignment>,
 }
 
-/// A node's resources, for the placement of daemons.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NodeCapacity {
-    /// Daemons that it looks after.
-    pub(crate) daemons: u64,
-    /// Replicas of the daemon's group among them.
-    pub(crate) siblings: u64,
-    /// How far it has the state of the daemon: number of a record of the history.
-    pub(crate) done: Option<u64>,
+/// How far a node has come with a daemon.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// See [`DaemonInfo::phase`]; also `standby`.
+    pub phase: String,
+    /// What was wrong last.
+    pub reason: Option<String>,
+    /// For each input, the sequence number of the next event; empty unless the node has been the host.
+    pub read: Vec<u64>,
+    /// Events that the node has handled as the host.
+    pub events: u64,
+    /// The time that the program has worked in the last half minute or so, in percent of one core.
+    pub cpu_percent: f64,
+    /// Bytes of the last state that this node has saved.
+    pub state_bytes: u64,
+    /// The index of the input and the event at which the program has crashed last.
+    pub crashed_at: Option<(u32, u64)>,
+}
+
+impl From<Local> for Progress {
+    fn from(local: Local) -> Self {
+        let Local { phase, reason, read, events, state_bytes, crashed_at, busy, .. } = local;
+        let (phase, cpu_percent) = (phase.to_owned(), busy.percent(tokio::time::Instant::now()));
+        Self { phase, reason, read, events, cpu_percent, state_bytes, crashed_at }
+    }
+}
+
+/// A new daemon that begins with the present state of another one, and reads the same inputs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewFork {
+    /// The name of the parent.
+    pub parent: String,
+    /// See [`NewDaemon::program`]; by default that of the parent. It must accept the parent's state.
+    pub program: Option<String>,
+    /// The log for its outputs, which nothing else appends to.
+    pub output: Option<String>,
 }
 
 /// A new daemon.
@@ -128,6 +148,9 @@ pub struct NewDaemon {
     /// Nodes that keep the state ready beside the host of each replica, up to 8.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub standbys: u32,
+    /// A field of JSON events, such as `user.id`. Events with equal values go to the same replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
@@ -170,6 +193,9 @@ pub(crate) enum OrderKind {
     Stop,
     Update { program: String },
     Move { to: u64 },
+    Unpin,
+    Fork(NewFork),
+    Skip { event: u64 },
     Scale { replicas: u32, standbys: Option<u32> },
 }
 
@@ -214,6 +240,15 @@ pub struct DaemonInfo {
     /// Whether the number of replicas is changing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_scaling: bool,
+    /// Events of all inputs that it has yet to pass, those of other replicas included. `None` if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
+    /// The event at which its program crashes, which [`Daemons::skip`](crate::Daemons::skip) takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashes_at: Option<u64>,
+    /// The daemon that it was forked from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
 }
 
 /// What a node does for a daemon.

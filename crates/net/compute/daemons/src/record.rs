@@ -1,12 +1,15 @@
 //! What the history of a daemon says: one record in each event of its log.
 
 use bytes::Bytes;
+use net_types::EntityId;
 use net_wire::{choice, record};
+
+use crate::limits::{MAX_ANCESTORS, MAX_SKIPS};
 
 /// Inputs of a daemon.
 pub(crate) const MAX_INPUTS: usize = 256;
 /// Bytes of names, of programs and of what a node must have.
-const MAX_TEXT_BYTES: usize = 1_024;
+pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
 /// Outputs in one record.
 const MAX_OUTPUTS: usize = 65_536;
 /// Places from which on other numbers of replicas share the events.
@@ -28,6 +31,7 @@ record! {
     }
 
     /// What an operator wants of a daemon.
+    #[derive(Default)]
     pub struct Spec {
         /// The hash of a module's blob, or `native:KIND` for a type that nodes have in their own program.
         pub program: String [MAX_TEXT_BYTES],
@@ -43,6 +47,58 @@ record! {
         pub target: Option<u64>,
         /// The team of its creator, whose share of the disks its states and new logs use; empty for none.
         pub team: String [MAX_TEXT_BYTES],
+        /// The field of JSON events by which replicas share them; empty to share them by sequence number.
+        pub key: String [MAX_TEXT_BYTES],
+        /// The move that is under way, or that has brought the daemon to its host.
+        pub last_move: Option<Move>,
+        /// Events that the program does not get, the oldest first.
+        pub skips: Vec<Skip> [MAX_SKIPS],
+        /// Where a fork comes from, its parent first.
+        pub lineage: Vec<ForkProof> [MAX_ANCESTORS],
+    }
+
+    /// A change of the host.
+    pub struct Move {
+        /// Node id of the next host.
+        pub to: u64,
+        /// Why, for people.
+        pub reason: String [MAX_TEXT_BYTES],
+        /// Whether a person has chosen the node. The daemon then stays while the node can run it.
+        pub is_pinned: bool,
+    }
+
+    /// An event that an operator has skipped.
+    pub struct Skip {
+        /// The id of the input log.
+        pub log: String [MAX_TEXT_BYTES],
+        /// The event's sequence number.
+        pub sequence: u64,
+    }
+
+    /// The state of a daemon at which a fork begins.
+    pub struct ForkPoint {
+        /// The parent's name.
+        pub parent: String [MAX_TEXT_BYTES],
+        /// The parent's key.
+        pub parent_key: EntityId,
+        /// The fork's key.
+        pub fork_key: EntityId,
+        /// The id of the parent's history. A later daemon with the same name has another one.
+        pub history: String [MAX_TEXT_BYTES],
+        /// The hash of the last link of the parent's chain.
+        pub head: Bytes [32],
+        /// For each input, the sequence number of the first event that the state lacks.
+        pub read: Vec<u64> [MAX_INPUTS],
+        /// The hash of the state.
+        pub state: Bytes [32],
+    }
+
+    /// A fork point with the signature of the parent.
+    pub struct ForkProof {
+        /// The signed statement.
+        pub point: ForkPoint,
+        /// Ed25519, by [`ForkPoint::parent_key`].
+        pub signature: Bytes [64],
     }
 
     /// How many replicas share the events from a place on.
@@ -116,13 +172,9 @@ choice! {
             /// See [`Spec::program`].
             program: String [MAX_TEXT_BYTES],
         } = 3,
-        /// To move to a node, or to stay.
-        Target {
-            /// Its node id.
-            node: Option<u64>,
-        } = 4,
-        /// To be a group of so many replicas, each with so many standbys. Older nodes ignore this and what
-        /// follows.
+        /// To give up a move.
+        Stay {} = 4,
+        /// To be a group of so many replicas, each with so many standbys.
         Scale {
             /// See [`Group::replicas`].
             replicas: u32,
@@ -141,6 +193,18 @@ choice! {
             /// See [`Group::shares`].
             shares: Vec<Share> [MAX_SHARES],
         } = 7,
+        /// To move to another node.
+        Move {
+            /// Where and why.
+            change: Move,
+        } = 8,
+        /// To give up a move, and to let the mesh choose the node again.
+        Unpin {} = 9,
+        /// To leave out an event, unless it was handled already.
+        Skip {
+            /// The event.
+            skip: Skip,
+        } = 10,
     }
 
     /// The state of a daemon.
@@ -198,8 +262,6 @@ choice! {
         Released {
             /// The host's incarnation.
             incarnation: u64,
-            /// Node id of the next host; absent if the daemon is to stop.
-            heir: Option<u64>,
         } = 6,
         /// Something is asked of the daemon.
         Asked {
@@ -211,8 +273,7 @@ choice! {
             /// The text.
             text: String [MAX_BYTES],
         } = 7,
-        /// Which logs the host reads. It follows each saved state, which does not say so. Older nodes ignore
-        /// it.
+        /// Which logs the host reads. It follows each saved state, which does not say so.
         Bound {
             /// The inputs.
             inputs: Vec<LogId> [MAX_INPUTS],
@@ -221,8 +282,7 @@ choice! {
             /// Why the host has stopped the daemon; empty if it has not.
             stopped: String [MAX_BYTES],
         } = 9,
-        /// The part of the daemon in its group. It follows each saved state, which does not say so. Older nodes
-        /// ignore it.
+        /// The part of the daemon in its group. It follows each saved state, which does not say so.
         Grouped {
             /// The part.
             group: Group,
@@ -237,11 +297,34 @@ choice! {
         /// The host has stopped the daemon because events are gone that its saved state lacks. An operator who
         /// starts it accepts that.
         Incomplete {} = 12,
-        /// Which log takes the outputs. It follows each saved state, which does not say so. Older nodes ignore
-        /// it.
+        /// Which log takes the outputs. It follows each saved state, which does not say so.
         Writes {
             /// The log.
             output: LogId,
         } = 13,
+        /// The host makes a node that is ready the next host, so that a move needs one append.
+        Handed {
+            /// The incarnation that ends.
+            incarnation: u64,
+            /// Node id of the next host.
+            heir: u64,
+            /// Whether the last outputs are in their log.
+            is_emitted: bool,
+        } = 14,
+    }
+}
+
+impl Spec {
+    /// The part that all replicas of a group have in common.
+    pub(crate) fn shared(self) -> Self {
+        Self { target: None, last_move: None, skips: Vec::new(), lineage: Vec::new(), ..self }
+    }
+}
+
+impl DaemonCommand {
+    /// A move that the mesh has decided.
+    pub(crate) fn move_to(to: u64, reason: &str) -> Self {
+        let reason = reason[..reason.floor_char_boundary(MAX_TEXT_BYTES)].to_owned();
+        Self::Move { change: Move { to, reason, is_pinned: false } }
     }
 }

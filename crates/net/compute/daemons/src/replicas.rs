@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use crate::group::{MAX_REPLICAS, Part, replica, share};
 use crate::history::History;
 use crate::operator::{self, ask, read_history};
-use crate::record::{DaemonCommand, Group, Spec};
+use crate::record::{DaemonCommand, Group, Record, Spec};
 use crate::supervisor::Mesh;
 use crate::world::Fault;
 
@@ -72,7 +72,7 @@ impl State {
         }
         let Group { index, replicas, standbys, change, applied, .. } = history.group;
         let spec = history.spec.clone().filter(|_| index == 0 && change > 0)?;
-        let told = (Spec { target: None, ..spec }, replicas, standbys, applied);
+        let told = (spec.shared(), replicas, standbys, applied);
         if self.told.as_ref() == Some(&told) && applied == change {
             return None;
         }
@@ -157,7 +157,7 @@ async fn visit<M: Mesh>(mesh: &M, name: &str, wanted: (&Spec, &Group, u32)) -> R
         None => {
             let part = Group { index, held: Some(group.change), ..group.clone() };
             let part = Group { applied: 0, held_at: Vec::new(), ..part };
-            operator::create(mesh, name, spec, Some(part))
+            operator::create(mesh, name, spec, vec![Record::Grouped { group: part }])
                 .await?
                 .then_some(true)
                 .ok_or_else(|| taken(name))

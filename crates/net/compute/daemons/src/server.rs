@@ -12,22 +12,24 @@ use net_redex::Logs;
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::access::{of_daemon, of_hosts, of_order};
 use crate::client::Daemons;
+use crate::forks::{branch, lineage};
 use crate::host::Local;
 use crate::hosts::Hosts;
-use crate::leave::{drain, remaining, room};
+use crate::leave::{drain, remaining};
 use crate::node::{Factory, NodeWorld, native};
-use crate::orders::{check_freeze, exists, grant, remove, words};
+use crate::orders::{check_freeze, exists, find, grant, remove, words};
+use crate::placement::{Avoided, Balancer, explain, report};
 use crate::protocol::{
-    Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain,
-    Ensure, GROUPS, HOSTS, Order, SEEN, TAKES,
+    Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain, HOSTS,
+    Order, PING, Progress, SEEN, TAKES,
 };
 use crate::show::{list, show};
 use crate::supervisor::{Seen, Supervisor};
-use crate::{Admission, Intent};
+use crate::{Admission, Intent, Interventions};
 
 /// Time for daemons to leave a node that stops.
 pub(crate) const LEAVE: Duration = Duration::from_secs(5);
@@ -39,7 +41,8 @@ pub struct DaemonHost {
     daemons: Daemons,
     served: Arc<Mutex<Vec<Served>>>,
     seen: Seen,
-    supervisor: Mutex<Option<Running>>,
+    /// The supervisor and the balancer.
+    tasks: Mutex<Option<[Running; 2]>>,
 }
 
 impl Drop for DaemonHost {
@@ -91,7 +94,9 @@ impl DaemonHost {
         lock(&served).insert(0, control);
         let daemons = Daemons::through(node, node.node_id());
         let supervisor = world.reconciler.run(Supervisor::new(world.clone(), seen.clone()));
-        Ok(Self { world, daemons, served, seen, supervisor: Mutex::new(Some(supervisor)) })
+        let tasks =
+            Mutex::new(Some([supervisor, world.reconciler.run(Balancer::new(world.clone()))]));
+        Ok(Self { world, daemons, served, seen, tasks })
     }
 
     /// The daemons of the mesh.
@@ -110,9 +115,20 @@ impl DaemonHost {
     }
 
     /// The daemons that this node runs, each with what it does for them.
-    pub fn hosted(&self) -> Vec<(String, &'static str)> {
+    pub fn hosted(&self) -> Vec<(String, Progress)> {
         let hosts = self.world.hosts.get().map(Hosts::list).unwrap_or_default();
-        hosts.into_iter().map(|(name, local)| (name, local.phase)).collect()
+        hosts.into_iter().map(|(name, local)| (name, local.into())).collect()
+    }
+
+    /// What this node does for signed commands of operators.
+    pub fn interventions(&self) -> Interventions {
+        Interventions(self.world.clone())
+    }
+
+    /// The avoid list of this node. Placement obeys the lists of all nodes.
+    pub fn avoided(&self) -> Vec<Avoided> {
+        let hosts = self.world.hosts.get();
+        hosts.map(|hosts| lock(&hosts.vitals).avoided(Instant::now())).unwrap_or_default()
     }
 
     /// The daemons that are still on this node although it is to have none, and why.
@@ -128,7 +144,7 @@ impl DaemonHost {
             let _ = timeout(LEAVE, hosts.leave()).await;
             hosts.clear();
         }
-        lock(&self.supervisor).take();
+        lock(&self.tasks).take();
         lock(&self.served).clear();
     }
 }
@@ -136,7 +152,7 @@ impl DaemonHost {
 /// Tells the mesh that this node takes daemons.
 fn offer(world: &NodeWorld) -> DaemonsResult<Served> {
     let takes = async |_: CallContext, (): ()| Ok::<bool, RpcFailure>(true);
-    let mut service = world.node.service(HOSTS).unary(GROUPS, takes);
+    let mut service = world.node.service(HOSTS).unary(PING, takes);
     if net_wasm::is_available() {
         service = service.unary(TAKES, takes);
     }
@@ -175,12 +191,9 @@ where
     })
 }
 
-fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> Service {
+/// The methods that only other hosts call.
+fn for_hosts(world: &NodeWorld, seen: &Seen) -> Service {
     let service = world.node.service(CONTROL);
-    let service = on(service, world, ("ensure", of_hosts), async |world, _, ensure: Ensure| {
-        let hosts = world.hosts.get().ok_or_else(closed)?;
-        usable(hosts.ensure(&ensure.daemon, ensure.gone, false).ok_or_else(closed)?).map(drop)
-    });
     let service = on(service, world, ("attend", of_hosts), async |world, _, attend: Assign| {
         let Assign { daemon, gone, is_standby, known } = attend;
         let hosts = world.hosts.get().ok_or_else(closed)?;
@@ -189,18 +202,46 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
         let local = usable(hosts.changed(&daemon, known.as_ref()).await.ok_or_else(ended)?)?;
         Ok(Assignment::from(&local))
     });
-    let service = on(service, world, ("room", of_hosts), async |world, _, daemon: String| {
-        Ok(world.hosts.get().map(|hosts| room(hosts, &daemon)).unwrap_or_default())
+    let service = on(service, world, ("report", of_hosts), async |world, _, request| {
+        Ok(report(&world, world.hosts.get().ok_or_else(closed)?, request).await)
+    });
+    let service = on(service, world, ("branch", of_hosts), async |world, _, request| {
+        branch(&world, request).await
+    });
+    let service = on(
+        service,
+        world,
+        ("restart", of_hosts),
+        async |world, _, (daemon, is_forced): (String, _)| {
+            world.hosts.get().map(|hosts| hosts.restart(&daemon, is_forced)).ok_or_else(closed)
+        },
+    );
+    let service = on(service, world, ("forgive", of_hosts), async |world, _, node| {
+        world.hosts.get().map(|hosts| lock(&hosts.vitals).forgive(node)).ok_or_else(closed)
     });
     let seen = seen.clone();
     let service = on(service, world, (SEEN, of_hosts), move |_, _, daemon: String| {
         let seen = lock(&seen.daemons).get(&daemon).cloned();
         async move { Ok(seen) }
     });
-    let service = on(service, world, ("doing", of_hosts), async |world, _, daemon: String| {
-        let doing = world.hosts.get().and_then(|hosts| hosts.list().remove(&daemon));
-        Ok(doing.map(|local| Assignment { phase: local.phase.to_owned(), reason: local.reason }))
+    on(service, world, ("doing", of_hosts), async |world, _, daemon: String| {
+        Ok(world.hosts.get().and_then(|hosts| hosts.get(&daemon)).map(Progress::from))
+    })
+}
+
+/// The methods that tell where a daemon comes from, and why it runs where it does.
+fn with_explanations(service: Service, world: &NodeWorld) -> Service {
+    let service = on(service, world, ("why", of_daemon), async |world, _, daemon: DaemonName| {
+        let (history, spec) = find(&world, &daemon).await?;
+        Ok(explain(&world, &daemon, &spec, &history).await)
     });
+    on(service, world, ("lineage", of_daemon), async |world, _, daemon: DaemonName| {
+        Ok(lineage(&world, &daemon, find(&world, &daemon).await?.1.lineage).await)
+    })
+}
+
+fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> Service {
+    let service = with_explanations(for_hosts(world, seen), world);
     let service = on(service, world, ("wish", of_order), async |world, caller, order: Order| {
         world.audit.record(caller, words(&order), grant(&world, caller, &order)).await
     });
@@ -239,6 +280,7 @@ fn control(world: &NodeWorld, served: &Arc<Mutex<Vec<Served>>>, seen: &Seen) -> 
                         if !is_forced {
                             check_stop(&world).await?;
                         }
+                        check_cordon(&world).await?;
                         lock(&served).truncate(1);
                         drain(&world, Duration::from_millis(time_ms)).await
                     };
@@ -264,6 +306,16 @@ async fn check_stop(world: &NodeWorld) -> DaemonsResult<()> {
     let Some(objections) = &world.objections else { return Ok(()) };
     let objections = objections().await;
     if objections.is_empty() { Ok(()) } else { Err(DaemonsError::Needed(objections)) }
+}
+
+/// Refuses a drain without a cordon, which is the operator's signature. The node may be about to read it.
+async fn check_cordon(world: &NodeWorld) -> DaemonsResult<()> {
+    let mut conditions = world.reconciler.watch_conditions();
+    let cordoned =
+        timeout(2 * LEAVE, conditions.wait_for(|it| !it.takes_work(world.node.node_id()))).await;
+    cordoned
+        .map(drop)
+        .map_err(|_| DaemonsError::Denied("only a cordoned node is drained".to_owned()))
 }
 
 /// Refuses a daemon that cannot run here: another node may be able to run it.

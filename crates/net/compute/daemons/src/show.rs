@@ -1,19 +1,25 @@
 //! How daemons are, for operators.
 
+use std::time::Duration;
+
 use futures_util::StreamExt;
+use futures_util::future::try_join_all;
 use futures_util::stream::iter;
+use tokio::time::timeout;
 
 use crate::chain::Chain;
 use crate::history::History;
 use crate::journal;
 use crate::node::NodeWorld;
 use crate::operator::read_history;
-use crate::protocol::{Assignment, DaemonInfo, DaemonsError, DaemonsResult, NewDaemon, SEEN};
-use crate::record::Spec;
-use crate::world::{Fault, World};
+use crate::protocol::{DaemonInfo, DaemonsError, DaemonsResult, NewDaemon, Progress, SEEN};
+use crate::record::{Skip, Spec};
+use crate::world::{Fault, Journal, World};
 
 /// Daemons that are looked at together.
 const LOOKS: usize = 16;
+/// Time for the inputs to tell where they end.
+const LAG_TIME: Duration = Duration::from_secs(2);
 
 /// What the history of a daemon says.
 pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History) -> DaemonInfo {
@@ -30,6 +36,7 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
             requires: text(&spec.requires),
             replicas: if group.replicas > 1 { group.replicas } else { 0 },
             standbys: group.standbys,
+            key: text(&spec.key),
         },
         program: saved.unwrap_or(&spec.program).clone(),
         is_wanted: spec.is_running,
@@ -38,6 +45,7 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
         incarnation: history.incarnation,
         read: history.read.clone(),
         output_at: history.output_at,
+        parent: spec.lineage.first().map(|proof| proof.point.parent.clone()),
         shared_from: group.shares.last().map(|share| share.from.clone()).unwrap_or_default(),
         is_scaling: group.held.is_some() || (group.index == 0 && group.applied != group.change),
         ..DaemonInfo::default()
@@ -45,7 +53,11 @@ pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History)
 }
 
 /// What a node does for a daemon.
-async fn doing(world: &NodeWorld, node: u64, daemon: &str) -> DaemonsResult<Option<Assignment>> {
+pub(crate) async fn doing(
+    world: &NodeWorld,
+    node: u64,
+    daemon: &str,
+) -> DaemonsResult<Option<Progress>> {
     world.call(node, "doing", &daemon.to_owned()).await
 }
 
@@ -53,6 +65,41 @@ async fn doing(world: &NodeWorld, node: u64, daemon: &str) -> DaemonsResult<Opti
 async fn seen(world: &NodeWorld, daemon: &str) -> Option<DaemonInfo> {
     let history = world.logs.status(&journal::name(daemon)).await.ok()?;
     world.call(history.log.leader?, SEEN, &daemon.to_owned()).await.ok()?
+}
+
+/// For each input, the next event by the history or by the host.
+fn positions(history: &History, progress: &Progress) -> Vec<u64> {
+    let saved = history.saved.as_ref().map(|saved| &saved.read);
+    let furthest = |at| {
+        [&history.read, &progress.read]
+            .into_iter()
+            .chain(saved)
+            .filter_map(|read| read.get(at))
+            .max()
+            .copied()
+    };
+    (0_usize..).map_while(furthest).collect()
+}
+
+/// The event at which the program crashes, unless it is handled or skipped by now.
+pub(crate) fn crash(history: &History, progress: &Progress) -> Option<Skip> {
+    let (input, sequence) = progress.crashed_at?;
+    let skip = Skip { log: history.inputs.get(input as usize)?.clone(), sequence };
+    (*history.read.get(input as usize)? <= sequence && !history.skips().contains(&skip))
+        .then_some(skip)
+}
+
+async fn lag(world: &NodeWorld, spec: &Spec, read: &[u64]) -> Option<u64> {
+    let of_input = |at: usize| async move {
+        let (log, next) =
+            (world.open(&spec.inputs[at].name).await?, read.get(at).copied().unwrap_or(0));
+        let end = Journal::end(&log).await?;
+        // The log may have dropped events that were never read.
+        let first = if end > next { log.first().await? } else { next };
+        Ok::<_, Fault>(end.saturating_sub(next.max(first)))
+    };
+    let lags = timeout(LAG_TIME, try_join_all((0..spec.inputs.len()).map(of_input))).await;
+    Some(lags.ok()?.ok()?.into_iter().sum())
 }
 
 /// How a daemon is now.
@@ -68,6 +115,10 @@ pub(crate) async fn show(world: &NodeWorld, daemon: &str) -> DaemonsResult<Daemo
         Some(node) => doing(world, node, daemon).await,
         None => Ok(None),
     };
+    let progress = found.clone().ok().flatten().unwrap_or_default();
+    let (read, crashes_at) =
+        (positions(&history, &progress), crash(&history, &progress).map(|it| it.sequence));
+    let lag = if history.group.is_over { Some(0) } else { lag(world, spec, &read).await };
     let (phase, reason) = match found {
         Ok(Some(doing)) => (doing.phase, doing.reason),
         // The node that had it does no more for it.
@@ -93,7 +144,7 @@ pub(crate) async fn show(world: &NodeWorld, daemon: &str) -> DaemonsResult<Daemo
     };
     let standbys = seen.map(|seen| seen.standbys).unwrap_or_default();
     let info = info(daemon, identity(world, daemon), spec, &history);
-    Ok(DaemonInfo { target_reason, phase, reason, standbys, ..info })
+    Ok(DaemonInfo { target_reason, phase, reason, standbys, lag, crashes_at, ..info })
 }
 
 fn identity(world: &NodeWorld, daemon: &str) -> String {

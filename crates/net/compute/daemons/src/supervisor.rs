@@ -4,40 +4,30 @@
 //! none is needed for all of them. It only asks nodes to start: if it is wrong about a host, the history
 //! decides.
 //!
-//! Invariant: while each daemon has what it needs, nodes tell each other nothing but once a minute that this is
-//! so.
+//! Invariant: while each daemon has what it needs, its nodes tell the supervisor so once a minute.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use net_reconcile::{Reconciler, Task};
+use net_reconcile::Task;
 use net_types::lock;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use crate::controller::Controller;
+use crate::placement::Nodes;
 use crate::protocol::{Assign, Assignment, DaemonInfo};
-use crate::record::{Group, Spec};
-use crate::world::{Fault, World};
+use crate::world::Fault;
 
 /// Time until a history is read again that could not be.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// What a supervisor needs of the nodes.
-pub(crate) trait Mesh: World {
+pub(crate) trait Mesh: Nodes {
     /// The daemons whose histories this node leads, once they may be other than in an earlier answer, whose
     /// number is `known`; and the number of this answer.
     fn led(&self, known: Option<u64>) -> impl Future<Output = (u64, Vec<String>)> + Send;
-
-    /// Nodes that can run a daemon, the best first.
-    fn candidates(
-        &self,
-        daemon: &str,
-        spec: &Spec,
-        group: &Group,
-    ) -> impl Future<Output = Vec<u64>> + Send;
 
     /// Has a node look after a daemon, and waits until it does something else than is known. Fails if it does
     /// nothing.
@@ -49,12 +39,6 @@ pub(crate) trait Mesh: World {
 
     /// Whether a node gives signs of life, as far as this one knows.
     fn hears(&self, node: u64) -> bool;
-
-    /// What operators want, and where actions are noted.
-    fn reconciler(&self) -> &Reconciler;
-
-    /// The name of a node's machine, if it is known.
-    fn machine(&self, node: u64) -> Option<String>;
 
     /// A node, for people.
     fn title(&self, node: u64) -> String;
@@ -72,8 +56,6 @@ impl Drop for Watched {
 #[derive(Default)]
 pub(crate) struct Known {
     pub(crate) daemons: Mutex<BTreeMap<String, DaemonInfo>>,
-    /// Nodes that were to be the host of a daemon and were not, and until when others are preferred.
-    pub(crate) broken: Mutex<BTreeMap<u64, Instant>>,
 }
 
 pub(crate) type Seen = Arc<Known>;

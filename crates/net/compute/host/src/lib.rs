@@ -15,6 +15,7 @@ pub mod activity;
 mod failure;
 pub mod health;
 pub mod machine;
+mod orders;
 pub mod questions;
 mod remains;
 
@@ -132,7 +133,10 @@ impl Host {
         let monitor = Arc::default();
         let (file, objections) =
             (folder.join("conditions"), remains::objections(mesh.node_id(), &monitor));
-        let operators = Operators::start(mesh, logs.logs(), &reconciler, file, objections.clone());
+        let supervisor = Arc::default();
+        let executor = orders::executor(logs.logs().clone(), Arc::clone(&supervisor));
+        let operators =
+            Operators::start(mesh, logs.logs(), &reconciler, file, objections.clone(), executor);
         let kept = operators.notes();
         let _ = notes.set(Arc::downgrade(&kept));
         drop(paused);
@@ -155,7 +159,7 @@ impl Host {
             operators: Mutex::new(Some(operators)),
             running: None,
             remains,
-            supervisor: Arc::default(),
+            supervisor,
             questions: None,
             shown: None,
             monitor,

@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use net_node::{MeshNode, NodeId, wall_clock};
@@ -16,10 +17,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::active::ActiveCommands;
-use crate::limits::START_READ_TIME;
+use crate::limits::{COMMAND_FRESHNESS, START_READ_TIME};
 use crate::record::MeshKey;
 use crate::shared::PAUSES;
 use crate::state::Admin;
+use crate::{Applied, EntryId, Order};
 
 /// Time between two questions for the list of logs, while the node starts.
 const LIST_RETRY: Duration = Duration::from_millis(100);
@@ -39,6 +41,8 @@ pub(crate) struct Follower {
     pub(crate) due: watch::Sender<Option<UnixMillis>>,
     /// When this node was asked about its maintenance, until it has answered.
     pub(crate) asked: watch::Sender<Option<UnixMillis>>,
+    /// Takes the orders that this node is to carry out.
+    pub(crate) on_order: Arc<dyn Fn(EntryId, Order) + Send + Sync>,
     /// What the node obeys.
     pub(crate) standing: watch::Sender<ActiveCommands>,
 }
@@ -142,6 +146,7 @@ impl Follower {
                                 tracing::warn!(target: "net::operators", seq = event.seq, "an unknown entry of the admin log");
                             }
                             tracing::debug!(target: "net::operators", ?applied, "an entry of the admin log");
+                            applied.iter().for_each(|it| self.take_order(log, event.seq, it));
                         }
                     }
                     Some(Err(LogsError::Lost { .. })) => return,
@@ -152,6 +157,14 @@ impl Follower {
                     }
                 },
             }
+        }
+    }
+
+    fn take_order(&self, log: &Log, seq: u64, entry: &Applied) {
+        let age = Duration::from_millis(wall_clock().0.saturating_sub(entry.at.0));
+        let is_due = entry.node == self.own && seq >= self.known(log) && age <= COMMAND_FRESHNESS;
+        if let Some(order) = entry.order().filter(|_| is_due) {
+            (self.on_order)(entry.id, order.clone());
         }
     }
 

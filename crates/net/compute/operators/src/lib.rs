@@ -13,6 +13,7 @@ mod active;
 mod client;
 mod follower;
 pub mod limits;
+mod orders;
 mod record;
 mod shared;
 mod state;
@@ -21,6 +22,7 @@ mod tests;
 mod verdict;
 
 pub use client::{AdminLog, Notes};
+pub use orders::{Executor, Order};
 pub use record::{Command, Entry, EntryId, MeshKey, Remaining, Stamp, Statement};
 pub use shared::{Operators, RemainingWork, STOPPING};
 pub use state::{Admin, Maintenance, Waiting};

@@ -40,3 +40,5 @@ pub const LOST_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// changes something without it. Repairs and commands wait so long only if a majority of that log or of the
 /// list of logs is offline.
 pub const START_READ_TIME: Duration = Duration::from_secs(5);
+/// Orders that one node carries out at once. It reports further orders as failed.
+pub const MAX_RUNNING_ORDERS: usize = 16;

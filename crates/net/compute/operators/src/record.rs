@@ -12,6 +12,7 @@ use net_types::EntityId;
 use net_wire::schema::{DecodeError, Input, Wire};
 use net_wire::{choice, record};
 
+use crate::Order;
 use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_HOLDER_BYTES, MAX_REMAINING};
 
 /// What signatures are for.
@@ -23,7 +24,7 @@ const MESH_DOMAIN: &[u8] = b"net-admin-mesh-v1";
 /// Bytes of an entry's id.
 const ID_BYTES: usize = 32;
 /// Bytes of a statement: its texts, and what surrounds them.
-const MAX_STATEMENT_BYTES: usize = 2 * MAX_REMAINING * MAX_ADMIN_TEXT_BYTES + 1_024;
+const MAX_STATEMENT_BYTES: usize = 2 * MAX_REMAINING * MAX_ADMIN_TEXT_BYTES + 2_048;
 
 record! {
     /// An event of the log.
@@ -155,13 +156,30 @@ choice! {
             /// What would stop or be at risk without the node.
             objections: Vec<Remaining> [MAX_REMAINING],
         } = 15,
+        /// A node does something once.
+        Order {
+            /// What.
+            order: Order,
+        } = 16,
+        /// A node has carried out an order, as far as it could.
+        Outcome {
+            /// The id of the entry with which the order took effect.
+            entry: Bytes [ID_BYTES],
+            /// The order.
+            order: Order,
+            /// What has failed.
+            failures: Vec<Remaining> [MAX_REMAINING],
+        } = 17,
     }
 }
 
 impl Command {
     /// Whether nodes say this of themselves, and operators do not.
     pub(crate) fn is_of_node(&self) -> bool {
-        matches!(self, Self::Drained { .. } | Self::Note { .. } | Self::Answer { .. })
+        matches!(
+            self,
+            Self::Drained { .. } | Self::Note { .. } | Self::Answer { .. } | Self::Outcome { .. }
+        )
     }
 }
 

@@ -21,13 +21,14 @@ use net_types::{UnixMillis, lock};
 use net_wire::schema::Wire;
 use rand_core::{OsRng, RngCore};
 use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::client::AdminLog;
 use crate::follower::Follower;
-use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_REMAINING, MAX_WAITING_NOTES};
+use crate::limits::{MAX_ADMIN_TEXT_BYTES, MAX_REMAINING, MAX_RUNNING_ORDERS, MAX_WAITING_NOTES};
 use crate::record::{Command, Entry, MeshKey, Remaining, Statement};
+use crate::{EntryId, Executor, Order};
 
 /// First wait until something is tried again, and the longest.
 pub(crate) const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -90,13 +91,15 @@ fn verified(event: &Bytes, node: &MeshNode) -> Option<Entry> {
 
 impl Operators {
     /// Follows the log of a mesh, and tells `reconciler` what operators want of its nodes. The node remembers
-    /// that in `file` for its next start. It declines a maintenance while it has `objections`.
+    /// that in `file` for its next start. It declines a maintenance while it has `objections`, and gives its
+    /// orders to `executor`.
     pub fn start(
         node: &MeshNode,
         logs: &Logs,
         reconciler: &Reconciler,
         file: PathBuf,
         objections: Objections,
+        executor: Executor,
     ) -> Self {
         let (notes, waiting_notes) = mpsc::channel(MAX_WAITING_NOTES);
         let (reports, waiting_reports) = mpsc::channel(MAX_WAITING_NOTES);
@@ -113,7 +116,11 @@ impl Operators {
         let SharedState { logs, reconciler, due, asked, .. } = shared.clone();
         let (own, paused, standing) =
             (node.node_id(), reconciler.pause(), watch::Sender::default());
-        let follower = Follower { own, logs, reconciler, node: node.clone(), due, asked, standing };
+        let (ordered, running) = (shared.clone(), Mutex::new(JoinSet::new()));
+        let on_order =
+            Arc::new(move |id, order| ordered.carry_out(&executor, &mut lock(&running), id, order));
+        let follower =
+            Follower { on_order, own, logs, reconciler, node: node.clone(), due, asked, standing };
         follower.remember(&file);
         let changes = follower.standing.subscribe();
         let tasks = vec![
@@ -208,6 +215,26 @@ impl SharedState {
         let sign = |domain, message: &[u8]| self.node.sign(domain, message);
         let entry = statement.seal(MeshKey::of(&self.node), self.node.entity_id(), sign);
         log.append(entry.stamped(holder.as_deref())).await.map(drop)
+    }
+
+    /// Begins an order beside the others, so that an emergency does not wait for a long one.
+    fn carry_out(&self, executor: &Executor, running: &mut JoinSet<()>, id: EntryId, order: Order) {
+        while running.try_join_next().is_some() {}
+        let (shared, work) = (self.clone(), executor(order.clone()));
+        let report = move |failures: Vec<(String, String)>| {
+            let failures = failures.iter().take(MAX_REMAINING);
+            let failures = failures
+                .map(|(what, why)| Remaining { what: short(what), why: short(why) })
+                .collect();
+            shared.say(Command::Outcome { entry: id.0.to_vec().into(), order, failures }, None);
+        };
+        if running.len() >= MAX_RUNNING_ORDERS {
+            return report(vec![(
+                "the node".to_owned(),
+                "it carries out too many commands. Try again".to_owned(),
+            )]);
+        }
+        running.spawn(async move { report(work.await) });
     }
 
     /// Answers each request for a maintenance of this node.

@@ -5,7 +5,7 @@
 //!
 //! The rules, by the number of operators:
 //!
-//! | Operators | Cordon, maintenance | Freeze, thaw, add and remove operators |
+//! | Operators | `admin` commands | `ice` commands; add and remove operators |
 //! |---|---|---|
 //! | none | every node of the mesh | every node of the mesh |
 //! | one | the operator | the operator |
@@ -280,12 +280,13 @@ impl Admin {
     }
 
     /// Operators who must agree to a command.
-    fn needed(&self, command: &Command) -> usize {
+    pub fn needed(&self, command: &Command) -> usize {
         match command {
             Command::Freeze { .. }
             | Command::Thaw {}
             | Command::AddOperator { .. }
             | Command::RemoveOperator { .. } => self.operators.len().min(2),
+            Command::Order { order } if order.is_emergency() => self.operators.len().min(2),
             Command::LoseOperator { .. } => 0,
             _ => self.operators.len().min(1),
         }
@@ -345,7 +346,7 @@ impl Admin {
     }
 
     /// Refuses a command that cannot have an effect now.
-    fn check(&self, command: &Command) -> Result<(), Refusal> {
+    pub fn check(&self, command: &Command) -> Result<(), Refusal> {
         let is_cordoned = |node: &u64| self.cordons.contains(&NodeId(*node));
         let is_maintained = |node: &u64| self.maintenances.contains_key(&NodeId(*node));
         match command {
@@ -380,6 +381,9 @@ impl Admin {
             | Command::ForceMaintenance { node, for_ms, .. } => {
                 self.check_room(NodeId(*node))?;
                 check_time(*for_ms, MAX_MAINTENANCE)
+            }
+            Command::Order { order } if self.freeze.is_some() && !order.passes_freeze() => {
+                Err(Refusal::Frozen)
             }
             Command::Freeze { ttl_ms, .. } => check_time(*ttl_ms, MAX_FREEZE),
             _ => Ok(()),
@@ -443,6 +447,8 @@ impl Admin {
                 self.freeze = Some(Freeze { reason, by, until: after(now, ttl_ms) });
             }
             Command::Thaw {} => self.freeze = None,
+            // They change nothing here.
+            Command::Order { .. } | Command::Outcome { .. } => {}
             // These have been handled before.
             Command::Sign { .. }
             | Command::Drained { .. }

@@ -389,7 +389,7 @@ fn a_freeze_names_the_tokens_of_both_operators() {
     let mut world = World::with(&[1, 2]);
     let mut sends = |holder: &str, person, command| {
         let entry = world.entry(person, command);
-        let event = Entry::from_bytes(entry.clone()).unwrap().stamped(Some(holder));
+        let event = crate::Entry::from_bytes(entry.clone()).unwrap().stamped(Some(holder));
         assert_eq!(event, [&entry, &[holder.len() as u8][..], holder.as_bytes()].concat());
         world.take(&event)
     };

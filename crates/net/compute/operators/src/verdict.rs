@@ -138,6 +138,9 @@ pub enum Refusal {
     /// A node has answered a request that is over.
     #[error("the request for this maintenance has expired, or was replaced or cancelled")]
     NotAsked,
+    /// An order waits for the end of a freeze.
+    #[error("the mesh is frozen")]
+    Frozen,
     /// The time is too long.
     #[error("the time is too long. Use {0} h at most")]
     TooLong(u64),

@@ -1,22 +1,24 @@
 //! `admin`: takes nodes out of service, and back.
 
+mod args;
 mod guard;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use clap::{Args, Subcommand};
 use net_daemons::DaemonsError;
 use net_node::NodeId;
-use net_operators::limits::MAX_MAINTENANCE;
-use net_operators::{Admin, Command, Remaining, STOPPING};
+use net_operators::{Admin, Command, Order, Remaining, STOPPING};
 use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
 use serde_json::{Value, json};
 
 use crate::input::parse_time;
 use crate::operators::{AdminSession, Signer};
+use crate::preview::{Consent, Preview};
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
+
+pub use args::{AdminCommand, DrainOptions, MaintenanceOptions};
 
 const COLUMNS: &[Column] = &[
     ("NODE", "node"),
@@ -30,79 +32,19 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Time for the report of a node, after the time in which it is to be empty.
 const REPORT_TIME: Duration = Duration::from_secs(15);
 
-/// `admin`.
-#[derive(Debug, Subcommand)]
-pub enum AdminCommand {
-    /// Give a node nothing new. It keeps its replicas and daemons
-    #[command(after_help = "\
-Examples:
-  net-mesh admin cordon --node db-2                the machine db-2
-  net-mesh admin cordon --node 3d40                the node whose id begins so
-  net-mesh admin cordon                            the node of this machine")]
-    Cordon,
-    /// End a cordon or a drain
-    #[command(alias = "resume")]
-    #[command(after_help = "\
-Examples:
-  net-mesh admin uncordon --node db-2")]
-    Uncordon,
-    /// Move all daemons of a node to other nodes, and give it nothing new until `admin uncordon`
-    #[command(after_help = "\
-Examples:
-  net-mesh admin drain --node db-2 --drain-for 30s")]
-    Drain(DrainOptions),
-    /// Prepare a node for a repair: move its daemons and the leadership of its logs away. Its replicas stay
-    #[command(after_help = "\
-Examples:
-  net-mesh admin enter-maintenance --node db-2
-  net-mesh admin enter-maintenance --node db-2 --for 8h
-
-Returns once you can stop the node. Other nodes replace its replicas after the time of --for, not
-before, so that a repair copies no data. Fails if something stays on the node, or would stop without it,
-and says what and why.")]
-    EnterMaintenance(MaintenanceOptions),
-    /// End a maintenance. A cordon of the node stays
-    #[command(after_help = "\
-Examples:
-  net-mesh admin exit-maintenance --node db-2")]
-    ExitMaintenance,
-    /// List the nodes that are cordoned or in maintenance
-    #[command(after_help = "\
-Examples:
-  net-mesh admin ls")]
-    Ls,
-}
-
-/// What `admin drain` takes.
-#[derive(Debug, Args)]
-pub struct DrainOptions {
-    /// Time for the moves. Daemons that no node took are stopped then, until one does
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "30s")]
-    pub drain_for: Duration,
-    /// Continue although something would stop or be at risk without the node. Lists that first
-    #[arg(long)]
-    pub force: bool,
-}
-
-/// What `admin enter-maintenance` takes.
-#[derive(Debug, Args)]
-pub struct MaintenanceOptions {
-    /// Time until other nodes replace the replicas of the node, up to 30 days
-    #[arg(long = "for", value_name = "TIME", value_parser = |text: &str| parse_up_to(text, MAX_MAINTENANCE), default_value = "2h")]
-    pub lasts: Duration,
-    /// Time for daemons and leadership to move
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "5m")]
-    pub drain_for: Duration,
-    /// Continue although something would stop or be at risk without the node. Lists that first
-    #[arg(long)]
-    pub force: bool,
-}
-
 /// A duration above zero, and up to a limit.
 pub(crate) fn parse_up_to(text: &str, most: Duration) -> Result<Duration, String> {
     match parse_time(text)? {
         time if time <= most => Ok(time),
         _ => Err(format!("the time is too long. Use {} h at most", most.as_secs() / 3_600)),
+    }
+}
+
+/// The name of a log or a daemon, as nodes store it.
+pub(crate) fn parse_word(text: &str) -> Result<String, String> {
+    match text.is_empty() || text.contains(char::is_whitespace) {
+        true => Err("a name is one word".to_owned()),
+        false => Ok(text.to_ascii_lowercase()),
     }
 }
 
@@ -141,7 +83,7 @@ pub async fn run(
 }
 
 /// The id of a node. A node that is away can be named by its whole id, if the mesh remembers it.
-async fn subject(mesh: &Mesh, admin: &Admin, text: &str) -> Result<NodeId, Failure> {
+pub(crate) async fn subject(mesh: &Mesh, admin: &Admin, text: &str) -> Result<NodeId, Failure> {
     let failure = match mesh.resolve(text).await {
         Ok(found) => return Ok(found.entity_id.node_id()),
         Err(failure) => failure,
@@ -186,13 +128,64 @@ async fn administer(
 ) -> Result<(), Failure> {
     let node = id.0;
     let done = |state: &str| printer.record(&json!({ "node": id.to_string(), "state": state }));
+    let admin = session.admin();
+    let show = async |consent: &Consent, command: Command| {
+        consent.obtain(Preview::of(mesh, &admin, &command, printer), printer).await.map(drop)
+    };
     match command {
-        AdminCommand::Cordon => {
+        // The node checks these itself, and each can be taken back, so they do not ask.
+        AdminCommand::Cordon(consent) if consent.preview => {
+            show(consent, Command::Cordon { node }).await
+        }
+        AdminCommand::Uncordon(consent) if consent.preview => {
+            show(consent, Command::Uncordon { node }).await
+        }
+        AdminCommand::ExitMaintenance(consent) if consent.preview => {
+            show(consent, Command::ExitMaintenance { node }).await
+        }
+        AdminCommand::EnterMaintenance(MaintenanceOptions {
+            consent, lasts, drain_for, ..
+        }) if consent.preview => {
+            show(
+                consent,
+                Command::EnterMaintenance {
+                    node,
+                    for_ms: millis(*lasts),
+                    drain_ms: millis(*drain_for),
+                },
+            )
+            .await
+        }
+        AdminCommand::Drain(DrainOptions { consent, .. }) if consent.preview => {
+            consent.obtain(Preview::of_drain(mesh, &admin, id, printer), printer).await.map(drop)
+        }
+        AdminCommand::RestartAllDaemons(consent) => {
+            session.order(mesh, Order::RestartDaemons { node }, *consent, printer).await
+        }
+        AdminCommand::ClearAvoidList(consent) => {
+            session
+                .order(
+                    mesh,
+                    Order::ClearAvoidList { node },
+                    Consent { yes: true, ..*consent },
+                    printer,
+                )
+                .await
+        }
+        AdminCommand::InvalidatePlacement(consent) => {
+            session.order(mesh, Order::InvalidatePlacement { node }, *consent, printer).await
+        }
+        AdminCommand::DropReplicas { logs, consent } => {
+            session
+                .order(mesh, Order::DropReplicas { node, logs: logs.join(" ") }, *consent, printer)
+                .await
+        }
+        AdminCommand::Cordon(_) => {
             session.command(Command::Cordon { node }, printer).await?;
             done("cordoned")
         }
-        AdminCommand::Uncordon | AdminCommand::ExitMaintenance => {
-            let is_cordon = matches!(command, AdminCommand::Uncordon);
+        AdminCommand::Uncordon(_) | AdminCommand::ExitMaintenance(_) => {
+            let is_cordon = matches!(command, AdminCommand::Uncordon(_));
             let end = if is_cordon {
                 Command::Uncordon { node }
             } else {
@@ -224,27 +217,37 @@ async fn administer(
             Err(Failure::new(Exit::Timeout, message))
         }
         AdminCommand::EnterMaintenance(options) => {
-            let is_there = reach(mesh, id, name).await.is_ok();
-            if is_there {
-                check_freeze(session, "Nothing was changed")?;
-            }
-            guard::enter(mesh, session, (id, is_there), options, printer).await?;
-            if is_there {
-                empty(mesh, session, id, options, printer).await?;
-            } else {
-                printer.note(
-                    "the node does not answer, so it is not known whether it still runs daemons or leads logs. Check \
-                     with `daemon ls` and `log ls`",
-                );
-            }
-            let until = clock(UnixMillis(net_clock::now().0.saturating_add(millis(options.lasts))));
-            printer.record(&json!({
-                "node": id.to_string(), "state": "maintenance", "replicas_stay_until": until,
-                "confirmed_empty": is_there,
-            }))
+            maintain(mesh, session, (id, name), options, printer).await
         }
         AdminCommand::Ls => Ok(()),
     }
+}
+
+async fn maintain(
+    mesh: &Mesh,
+    session: &mut AdminSession<'_>,
+    (id, name): (NodeId, Option<&str>),
+    options: &MaintenanceOptions,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let is_there = reach(mesh, id, name).await.is_ok();
+    if is_there {
+        check_freeze(session, "Nothing was changed")?;
+    }
+    guard::enter(mesh, session, (id, is_there), options, printer).await?;
+    if is_there {
+        empty(mesh, session, id, options, printer).await?;
+    } else {
+        printer.note(
+                    "the node does not answer, so it is not known whether it still runs daemons or leads logs. Check \
+             with `daemon ls` and `log ls`",
+                );
+    }
+    let until = clock(UnixMillis(net_clock::now().0.saturating_add(millis(options.lasts))));
+    printer.record(&json!({
+        "node": id.to_string(), "state": "maintenance", "replicas_stay_until": until,
+        "confirmed_empty": is_there,
+    }))
 }
 
 /// Connects to a node.
@@ -261,7 +264,7 @@ fn remaining(session: &AdminSession<'_>, node: NodeId) -> Result<Option<Vec<Rema
     found.ok_or_else(|| Failure::other("another operator has ended the maintenance"))
 }
 
-fn listed(remaining: &[Remaining]) -> String {
+pub(crate) fn listed(remaining: &[Remaining]) -> String {
     let lines = remaining.iter().map(|left| format!("{}: {}", left.what, left.why));
     lines.collect::<Vec<_>>().join("; ")
 }
@@ -322,6 +325,9 @@ fn ls(session: &AdminSession<'_>, printer: &Printer) -> Result<(), Failure> {
         let maintenance = admin.maintenances().get(node);
         let state = match maintenance {
             Some(it) if it.remaining.is_none() => "entering maintenance",
+            Some(it) if it.remaining.iter().flatten().any(|left| left.what != STOPPING) => {
+                "drain failed"
+            }
             Some(_) | None => state_of(&admin, *node),
         };
         let remaining = maintenance.and_then(|it| it.remaining.as_deref());

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
-use net_operators::{AdminLog, Applied, Author, Command, Notes, Verdict};
+use net_operators::{AdminLog, Applied, Author, Command, Notes, Order, Verdict};
 use net_redex::{ADMIN_LOG, NOTES_LOG};
 use net_types::{UnixMillis, visible};
 use serde_json::{Value, json};
 
-use crate::admin::clock;
+use crate::admin::{clock, listed};
 use crate::operators::unavailable;
 use crate::{Failure, Mesh, Printer, until_stopped};
 
@@ -33,7 +33,7 @@ fn minutes(ms: u64) -> String {
 }
 
 /// Escapes text of others, so that it can neither begin a line nor control a terminal.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     visible(text).replace('\n', "\\n").replace(['\t', '\u{2028}', '\u{2029}'], " ")
 }
 
@@ -73,6 +73,17 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
             format!("freeze the mesh for {}: {reason:?}", minutes(*ttl_ms))
         }
         Command::Thaw {} => "thaw the mesh".to_owned(),
+        Command::Order { order } => order_words(order, printer),
+        Command::Outcome { order, failures, .. } if failures.is_empty() => {
+            format!("finish the command to {}", order_words(order, printer))
+        }
+        Command::Outcome { order, failures, .. } => {
+            format!(
+                "report a failure to {}: {}",
+                order_words(order, printer),
+                printer.renamed(&listed(failures))
+            )
+        }
         Command::Sign { .. } => "sign a command".to_owned(),
         Command::Drained { remaining } if remaining.is_empty() => {
             "report that it is empty for its maintenance".to_owned()
@@ -90,6 +101,34 @@ fn unescaped_words(command: &Command, printer: &Printer) -> String {
             } else {
                 format!("{}, for {by}", printer.renamed(text))
             }
+        }
+    }
+}
+
+fn order_words(order: &Order, printer: &Printer) -> String {
+    let title = |id: &u64| printer.title(NodeId(*id));
+    match order {
+        Order::RestartDaemons { node } => format!("restart all daemons of {}", title(node)),
+        Order::ClearAvoidList { node } => format!("take {} off the avoid lists", title(node)),
+        Order::DropReplicas { node, logs } if logs.trim().is_empty() => {
+            format!("move all replicas off {}", title(node))
+        }
+        Order::DropReplicas { node, logs } => {
+            format!("move the replicas of {logs:?} off {}", title(node))
+        }
+        Order::InvalidatePlacement { node } => {
+            format!("place the daemons of {} again", title(node))
+        }
+        Order::FlushAvoidLists {} => "empty all avoid lists".to_owned(),
+        Order::ForceEvictReplica { node, log } => {
+            format!("evict the replica of {log:?} from {}", title(node))
+        }
+        Order::ForceRestartDaemon { daemon } => format!("restart the daemon {daemon:?} by force"),
+        Order::ForceCutover { daemon, to } => {
+            format!("force the daemon {daemon:?} over to {}", title(to))
+        }
+        Order::KillMigration { daemon, to } => {
+            format!("end the move of the daemon {daemon:?} to {}", title(to))
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `daemon`: programs that live on the mesh.
 
 mod args;
+mod explain;
 
 use std::cell::Cell;
 use std::fs::File;
@@ -8,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use net_blobs::KeepOptions;
-use net_daemons::{DaemonInfo, Daemons, NewDaemon, history_of, line_of};
+use net_daemons::{DaemonInfo, Daemons, NewDaemon, NewFork, history_of, line_of};
 use net_node::NodeId;
 use net_redex::Position;
 use net_types::limits::MAX_WASM_MODULE_BYTES;
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 use crate::input::unreadable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
-pub use args::{DaemonCommand, RunDaemon};
+pub use args::{DaemonCommand, ForkDaemon, RunDaemon};
 
 const COLUMNS: &[Column] = &[
     ("NAME", "name"),
@@ -25,6 +26,7 @@ const COLUMNS: &[Column] = &[
     ("NODE", "node"),
     ("INPUTS", "inputs"),
     ("OUTPUT", "output"),
+    ("LAG", "lag"),
     ("REASON", "reason"),
 ];
 /// Time between two looks at a daemon that changes.
@@ -52,6 +54,10 @@ fn shown(daemon: &DaemonInfo) -> Value {
         "requires": daemon.settings.requires,
         "hosts_so_far": daemon.incarnation,
         "next_events": daemon.read,
+        "lag": daemon.lag,
+        "crashes_at": daemon.crashes_at,
+        "parent": daemon.parent,
+        "key": daemon.settings.key,
         "next_output": daemon.output_at,
         "replicas": daemon.settings.replicas.max(1),
         "shared_from": daemon.shared_from,
@@ -59,8 +65,11 @@ fn shown(daemon: &DaemonInfo) -> Value {
     })
 }
 
-/// Stores a module where all nodes find it, and returns its hash.
+/// Stores a module where all nodes find it, and returns its name as a program.
 async fn upload(mesh: &Mesh, name: &str, module: &Path) -> Result<String, Failure> {
+    if let Some(native) = args::native(module) {
+        return Ok(native.to_owned());
+    }
     let fail = |error| unreadable(&module.display().to_string(), &error);
     let file = File::open(module).map_err(fail)?;
     let found = file.metadata().map_err(fail)?.len();
@@ -70,7 +79,7 @@ async fn upload(mesh: &Mesh, name: &str, module: &Path) -> Result<String, Failur
             module.display()
         )));
     }
-    let options = KeepOptions::named(&format!("program of {name}"));
+    let options = KeepOptions::named(&format!("program of {}", name.to_ascii_lowercase()));
     Ok(mesh.blobs.for_system().put(file, &options).await?.hash.to_string())
 }
 
@@ -117,7 +126,15 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                 daemons.show(name).await?;
                 logs(mesh, name, *follow, printer).await
             }
-            DaemonCommand::Migrate { name, to } => {
+            DaemonCommand::Why { name } => explain::why(&daemons, name, printer).await,
+            DaemonCommand::Lineage { name } => explain::lineage(&daemons, name, printer).await,
+            DaemonCommand::Fork(options) => fork(mesh, options, printer).await,
+            DaemonCommand::Skip { name, event } => {
+                daemons.skip(name, *event).await?;
+                printer.record(&json!({ "name": name, "skipped": event }))
+            }
+            DaemonCommand::Migrate { name, to: None, .. } => Ok(daemons.unpin(name).await?),
+            DaemonCommand::Migrate { name, to: Some(to), .. } => {
                 let to = mesh.resolve(to).await?.entity_id.node_id();
                 migrate(mesh, &daemons, name, to, printer).await
             }
@@ -152,6 +169,9 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
                 let scaled = until(mesh, name, "the daemon has not changed", is_done).await?;
                 if !scaled.is_wanted {
                     printer.note("the daemon is stopped. The change counts when it starts again");
+                }
+                if scaled.settings.key.is_some() {
+                    printer.note("some keys now go to other replicas. Their state stays with the former replica");
                 }
                 let inputs = scaled.settings.inputs.iter().zip(&scaled.shared_from);
                 let from: serde_json::Map<_, _> =
@@ -217,9 +237,9 @@ async fn migrate(
         Ok(moved) => moved,
         Err(failure) => {
             let shown = daemons.show(name).await.ok().filter(|daemon| daemon.target == Some(to.0));
-            if let Some(host) = shown.and_then(|daemon| daemon.host) {
+            if shown.is_some() {
                 // It would move later by surprise. If this fails, the node has some more seconds.
-                let _ = daemons.move_to(name, NodeId(host)).await;
+                let _ = daemons.unpin(name).await;
             }
             return Err(failure);
         }
@@ -238,17 +258,33 @@ async fn start(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let name = options.name();
-    let program = match options.native() {
-        Some(native) => native.to_owned(),
-        None => upload(mesh, &name, &options.module).await?,
-    };
+    let program = upload(mesh, &name, &options.module).await?;
     let (inputs, output) = (options.input.clone(), options.output.clone());
     let requires = options.require.clone();
     let (replicas, standbys) = (options.replicas, options.standbys);
-    let new = NewDaemon { program, inputs, output, requires, replicas, standbys };
+    let new = NewDaemon {
+        program,
+        inputs,
+        output,
+        requires,
+        replicas,
+        standbys,
+        key: options.key.clone(),
+    };
     daemons.run(&name, new).await?;
     let what = "no node runs the daemon";
     printer.record(&shown(&until(mesh, &name, what, runs).await?))
+}
+
+async fn fork(mesh: &Mesh, options: &ForkDaemon, printer: &Printer) -> Result<(), Failure> {
+    let (ForkDaemon { parent, name, module, output }, daemons) = (options, mesh.daemons());
+    daemons.show(parent).await?;
+    let program = match module {
+        Some(module) => Some(upload(mesh, name, module).await?),
+        None => None,
+    };
+    daemons.fork(name, NewFork { parent: parent.clone(), program, output: output.clone() }).await?;
+    printer.record(&shown(&until(mesh, name, "no node runs the fork", runs).await?))
 }
 
 async fn logs(

@@ -17,6 +17,7 @@ pub mod input;
 pub mod logs;
 mod mesh;
 pub mod operators;
+pub mod preview;
 mod print;
 pub mod process;
 pub mod publish;

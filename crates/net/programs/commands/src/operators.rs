@@ -1,14 +1,20 @@
 //! `operator`: the people who may command the mesh, and how commands are signed.
 
+use std::time::Duration;
+
 use clap::Subcommand;
-use net_node::{EntityId, EntityKeypair, NodeId};
-use net_operators::{Admin, AdminLog, Applied, Command, Refusal, Verdict};
+use net_node::{EntityId, EntityKeypair, MeshNode, NodeId};
+use net_operators::{Admin, AdminLog, Applied, Command, EntryId, Order, Refusal, Verdict};
 use net_redex::{ADMIN_LOG, LogsError};
 use serde_json::{Value, json};
 
-use crate::admin::clock;
-use crate::{Column, Exit, Failure, Mesh, Printer};
+use crate::admin::{clock, listed};
+use crate::audit::words;
+use crate::preview::{Consent, Preview};
+use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
+/// Longest wait for the result of an order.
+const OUTCOME_TIME: Duration = Duration::from_secs(900);
 const COLUMNS: &[Column] =
     &[("OPERATOR", "operator"), ("KEY", "key"), ("REMOVED AT", "removed_at")];
 
@@ -73,6 +79,7 @@ pub(crate) struct AdminSession<'a> {
     pub(crate) log: AdminLog,
     signer: &'a Signer,
     node: NodeId,
+    own: MeshNode,
 }
 
 /// Explains why a system log does not answer, and how to recover it.
@@ -105,7 +112,7 @@ impl<'a> AdminSession<'a> {
         for warning in log.admin().conditions(net_clock::now()).0.warnings {
             printer.note(&format!("warning: {warning}"));
         }
-        Ok(Self { log, signer, node: mesh.gate.node() })
+        Ok(Self { log, signer, node: mesh.gate.node(), own: mesh.node.clone() })
     }
 
     /// What holds now.
@@ -120,15 +127,17 @@ impl<'a> AdminSession<'a> {
         printer: &Printer,
     ) -> Result<bool, Failure> {
         let applied = self.log.command(&self.signer.keys, self.node, command).await;
-        let Applied { id, verdict, .. } =
-            applied.map_err(|error| match unavailable(ADMIN_LOG, error) {
-                Failure { exit: Exit::Timeout, message, .. } => Failure::new(
-                    Exit::Timeout,
-                    format!("the command may still take effect; {message}"),
-                ),
-                failure => failure,
-            })?;
-        match verdict {
+        let applied = applied.map_err(|error| match unavailable(ADMIN_LOG, error) {
+            Failure { exit: Exit::Timeout, message, .. } => {
+                Failure::new(Exit::Timeout, format!("the command may still take effect; {message}"))
+            }
+            failure => failure,
+        })?;
+        let id = applied.id;
+        match &applied.verdict {
+            Verdict::Done if applied.order().is_some() => {
+                self.outcome(id, printer).await.map(|()| true)
+            }
             Verdict::Done => Ok(true),
             Verdict::Waiting => {
                 printer.note(&format!(
@@ -137,7 +146,54 @@ impl<'a> AdminSession<'a> {
                 printer.record(&json!({ "state": "waiting", "id": id.to_string() }))?;
                 Ok(false)
             }
-            Verdict::Refused(refusal) => Err(self.failure(&refusal)),
+            Verdict::Refused(refusal) => Err(self.failure(refusal)),
+        }
+    }
+
+    /// Shows what an order would do, asks, and has it carried out.
+    pub(crate) async fn order(
+        &mut self,
+        mesh: &Mesh,
+        order: Order,
+        consent: Consent,
+        printer: &Printer,
+    ) -> Result<(), Failure> {
+        let command = Command::Order { order };
+        if consent.obtain(Preview::of(mesh, &self.admin(), &command, printer), printer).await?
+            && self.command(command.clone(), printer).await?
+        {
+            printer.record(&json!({ "what": words(&command, printer), "state": "done" }))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the node has carried out the order of an entry.
+    async fn outcome(&mut self, id: EntryId, printer: &Printer) -> Result<(), Failure> {
+        printer.progress(
+            "the node carries the command out. Ctrl-C does not stop it; `audit` shows the result",
+        );
+        let read = async {
+            loop {
+                let Applied { command, node, verdict, .. } = self.log.next(None).await?;
+                if let (Command::Outcome { entry, failures, .. }, Verdict::Done) =
+                    (command, verdict)
+                    && (node, &entry[..]) == (self.node, &id.0[..])
+                {
+                    return if failures.is_empty() {
+                        Ok(())
+                    } else {
+                        Err(Failure::other(listed(&failures)))
+                    };
+                }
+            }
+        };
+        let unknown =
+            "the node has not told the result, and may have done a part. See: net-mesh audit";
+        tokio::select! {
+            read = tokio::time::timeout(OUTCOME_TIME, self.own.while_alive(self.node, read)) => {
+                read.ok().flatten().unwrap_or_else(|| Err(Failure::new(Exit::Timeout, unknown)))
+            }
+            stopped = aborted_by_signal() => stopped,
         }
     }
 
@@ -147,6 +203,7 @@ impl<'a> AdminSession<'a> {
             | Refusal::NotOperator(_)
             | Refusal::SameOperator(_)
             | Refusal::NoProof
+            | Refusal::Frozen
             | Refusal::AuthorRemoved => Exit::Denied,
             Refusal::NoOperator(_) | Refusal::NotWaiting | Refusal::NotLost(_) => Exit::NotFound,
             Refusal::Exists(_) | Refusal::Lost(_) => Exit::Exists,
@@ -164,6 +221,7 @@ impl<'a> AdminSession<'a> {
             Refusal::NotOperator(_) | Refusal::NoProof => {
                 format!(". Choose the key with {}", self.signer.option)
             }
+            Refusal::Frozen => ". End that with: net-mesh ice thaw".to_owned(),
             Refusal::NotWaiting => ". List them with: net-mesh ice ls".to_owned(),
             Refusal::NoOperator(_) => ". List operators with: net-mesh operator ls".to_owned(),
             Refusal::InMaintenance => ". End that with: net-mesh admin exit-maintenance".to_owned(),

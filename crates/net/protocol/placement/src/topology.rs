@@ -107,7 +107,7 @@ pub struct Topology {
 
 impl Topology {
     /// What a further copy on a node adds to the risk of some holders.
-    fn added_risk(&self, holders: &[NodeId], node: NodeId) -> Risk {
+    pub fn added_risk(&self, holders: &[NodeId], node: NodeId) -> Risk {
         let Some(own) = self.nodes.get(&node) else { return Risk::default() };
         let others = holders.iter().filter(|holder| **holder != node);
         let others = others.filter_map(|holder| Some(&self.nodes.get(holder)?.location));

@@ -131,6 +131,7 @@ impl Balancer {
                 && !self.postponed.contains_key(&manifest.id)
                 && members.len() >= self.logs.wanted(&manifest)
                 && self.logs.wished_nodes(&manifest).is_none()
+                && self.logs.evictions(&manifest).is_empty()
                 && members.iter().all(|member| nodes.get(member) == Some(&Presence::Steady));
             if !is_movable {
                 return None;

@@ -72,7 +72,7 @@ pub use log::{Appended, Log};
 pub use logs::Logs;
 pub use manifest::{Manifest, Settings};
 pub use name_store::{NameChanges, NameStore};
-pub use names::{Change as NameChange, Listed, NAMES as NAMES_LOG, Wish};
+pub use names::{Change as NameChange, Eviction, Listed, NAMES as NAMES_LOG, Wish};
 pub use net_scrub::ScrubStatus;
 pub use new_mesh::{claim_new_mesh, is_new_mesh, mark_new_mesh};
 pub use protocol::{LogSummary, Position, ReplicaReport, Report};

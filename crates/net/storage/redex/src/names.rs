@@ -43,6 +43,20 @@ pub struct Wish {
     pub replicas: Option<usize>,
     /// Node ids of the replicas, while these nodes take the log and it has so many. Empty if any will do.
     pub nodes: Vec<u64>,
+    /// Nodes that are to have no replica for a while.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evictions: Vec<Eviction>,
+}
+
+/// A node that is to give up its replica of a log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Eviction {
+    /// Its node id.
+    pub node: u64,
+    /// When it may have a replica again, Unix milliseconds.
+    pub until_ms: u64,
+    /// Whether it gives the replica up although no other node takes it.
+    pub is_forced: bool,
 }
 
 impl Listed {

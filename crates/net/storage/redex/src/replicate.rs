@@ -4,6 +4,7 @@
 //! Invariants: of the logs that a node leads, one changes its replicas at a time. Replicas on a node in
 //! maintenance are not replaced, even while it is away.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -246,10 +247,18 @@ impl Replication {
             let all: Vec<NodeId> = manifest.members().collect();
             let (members, joining) = all.split_at(manifest.members.len());
             let (key, wanted) = (manifest.name.as_bytes(), logs.wanted(&manifest));
-            let wished = logs.wished_move(&manifest, (&nodes, &topology)).map(Plan::Move);
+            let (evictions, mut nodes) = (logs.evictions(&manifest), Cow::Borrowed(&nodes));
+            for eviction in &evictions {
+                nodes.to_mut().insert(NodeId(eviction.node), Presence::Removed);
+            }
+            let wished = logs.wished_move(&manifest, (&*nodes, &topology)).map(Plan::Move);
             let size = (wanted, logs.has_promise());
-            let plan = || plan(key, (members, joining), size, (&nodes, &topology), patience);
-            (members.to_vec(), wished.unwrap_or_else(plan))
+            let plan = || plan(key, (members, joining), size, (&*nodes, &topology), patience);
+            let plan = wished.unwrap_or_else(plan);
+            let shrinks = matches!(&plan, Plan::Move(to) if to.len() < members.len());
+            let keeps_size =
+                evictions.iter().any(|it| !it.is_forced && members.contains(&NodeId(it.node)));
+            (members.to_vec(), if shrinks && keeps_size { Plan::Wait } else { plan })
         };
         let due = led.iter().find_map(|handle| match decide(handle) {
             (_, Plan::Move(to)) => Some((*handle, to)),

@@ -3,17 +3,22 @@
 //! A wish is part of the log's entry in the list of names, so it outlasts leaders and restarts. The leader of
 //! the log carries it out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use net_node::NodeId;
+use net_node::{NodeId, wall_clock};
 use net_placement::Topology;
 
 use crate::limits::MAX_LOG_REPLICAS;
 use crate::logs::{USUAL_REPLICAS, name_of};
-use crate::names::{Change, Listed, Wish};
+use crate::names::{Change, Eviction, Listed, Wish};
 use crate::plan::Presence;
 use crate::protocol::{Command, JOIN, LogsResult};
+use crate::registry::Registry;
 use crate::{Logs, LogsError, Manifest, Settings};
+
+/// Time for which an evicted node gets no replica of the log again. A cordon keeps it free for longer.
+const EVICTION_MS: u64 = 3_600_000;
 
 impl Logs {
     /// Replicas of a log whose creator does not say. A majority of them outlives the failures that a cluster
@@ -48,6 +53,12 @@ impl Logs {
             0 => log.settings.replicas,
             _ => self.usual_replicas(),
         })
+    }
+
+    /// The evictions from a log that are in force.
+    pub(crate) fn evictions(&self, log: &Manifest) -> Vec<Eviction> {
+        let all = self.wish(&log.id).into_iter().flat_map(|wish| wish.evictions);
+        all.filter(|eviction| eviction.until_ms > wall_clock().0).collect()
     }
 
     /// The nodes that people have chosen for a log, while it has so many replicas.
@@ -117,7 +128,35 @@ impl Logs {
             } else {
                 let moved =
                     log.members.iter().map(|node| if *node == from.0 { to.0 } else { *node });
-                return Ok(Wish { nodes: moved.collect(), ..wish });
+                return Ok(Wish { nodes: moved.collect(), evictions: Vec::new(), ..wish });
+            };
+            Err(LogsError::Settings(refusal))
+        })
+        .await
+    }
+
+    /// Has a node give up its replica of a log, and get none for an hour. Returns at once. Only a node that
+    /// stores logs can ask for it.
+    pub async fn evict(&self, name: &str, node: NodeId, is_forced: bool) -> Result<(), LogsError> {
+        let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
+        self.store_wish(registry, name, |log, wish, nodes| {
+            let mut evictions = self.evictions(log);
+            evictions.retain(|known| known.node != node.0);
+            evictions.truncate(MAX_LOG_REPLICAS);
+            evictions.insert(
+                0,
+                Eviction { node: node.0, until_ms: wall_clock().0 + EVICTION_MS, is_forced },
+            );
+            let others = log.members().chain(nodes.iter().copied());
+            let others: BTreeSet<_> =
+                others.filter(|id| evictions.iter().all(|it| it.node != id.0)).collect();
+            let least = if is_forced { log.settings.min_in_sync.max(1) } else { log.members.len() };
+            let refusal = if !log.members.contains(&node.0) {
+                format!("node {node} has no replica of it")
+            } else if others.len() < least {
+                format!("it needs {least} replicas, and no other node takes this one")
+            } else {
+                return Ok(Wish { nodes: Vec::new(), evictions, ..wish });
             };
             Err(LogsError::Settings(refusal))
         })
@@ -131,12 +170,18 @@ impl Logs {
         command: Command,
         decide: impl FnOnce(&Manifest, Wish, &[NodeId]) -> LogsResult<Wish>,
     ) -> LogsResult<()> {
-        let registry = match self.door().await? {
-            Ok(registry) => registry,
-            Err(door) => {
-                return self.ask_gate::<_, u64>(&door, "command", &command).await.map(drop);
-            }
-        };
+        match self.door().await? {
+            Ok(registry) => self.store_wish(registry, name, decide).await,
+            Err(door) => self.ask_gate::<_, u64>(&door, "command", &command).await.map(drop),
+        }
+    }
+
+    async fn store_wish(
+        &self,
+        registry: &Arc<Registry>,
+        name: &str,
+        decide: impl FnOnce(&Manifest, Wish, &[NodeId]) -> LogsResult<Wish>,
+    ) -> LogsResult<()> {
         let what = format!("change the replicas of {name:?}");
         self.check_freeze("change the replicas of", name).await?;
         self.catch_up(registry, &what).await?;

@@ -206,14 +206,13 @@ async fn carry_out(
                 let settings = shown?.settings;
                 wants.extend(wants::of_program(&settings.inputs, settings.output.as_deref())?);
                 logs = ClusterLogs::open(client, wants).await?;
+            } else if let DaemonCommand::Fork(fork) = &shared.command {
+                let inputs = logs.daemons().show(&fork.parent).await?.settings.inputs;
+                wants.extend(wants::of_program(&inputs, fork.output.as_deref())?);
+                logs = ClusterLogs::open(client, wants).await?;
             }
             let (mut mesh, printer) = shared.reach(client, logs.gate()).await?;
-            // Its module is a blob.
-            let has_module = match &shared.command {
-                DaemonCommand::Run(options) => options.native().is_none(),
-                command => matches!(command, DaemonCommand::Update { .. }),
-            };
-            let blobs = match has_module {
+            let blobs = match shared.command.uploads_module() {
                 true => Some(ClusterBlobs::open(client, Rights::Write).await?),
                 false => None,
             };

@@ -16,7 +16,7 @@ use crate::record::{DaemonCommand, LogId, Record};
 use crate::world::{Journal, World};
 
 /// Says which logs these positions are about.
-pub(super) fn bound(inputs: &[String], read: Vec<u64>, stopped: String) -> Record {
+pub(crate) fn bound(inputs: &[String], read: Vec<u64>, stopped: String) -> Record {
     let inputs = inputs.iter().map(|id| LogId { id: id.clone() }).collect();
     Record::Bound { inputs, read, stopped }
 }
@@ -93,7 +93,10 @@ impl<W: World> Host<W> {
             let bind = |history: &History| {
                 let bound = bound(&ids, history.read.clone(), String::new());
                 let records = [bound].into_iter().chain(writes(&output));
-                (history.host == Some(own)).then(|| records.collect())
+                // After a move the history says all this already, and an append would lengthen the pause.
+                let is_known =
+                    history.inputs == ids && history.output == output && !history.is_restarted;
+                (history.host == Some(own) && !is_known).then(|| records.collect())
             };
             self.say(bind).await?;
         } else if replaced.output.is_none() && !self.emit().await? {
@@ -141,7 +144,7 @@ impl<W: World> Host<W> {
             ];
             records.extend(missing.as_ref().map(|_| Record::Incomplete {}));
             records.push(Record::Asked { ask: DaemonCommand::Stop {} });
-            records.push(Record::Released { incarnation: history.incarnation, heir: None });
+            records.push(Record::Released { incarnation: history.incarnation });
             Some(records)
         };
         self.say(halt).await.map(drop)

@@ -6,10 +6,9 @@
 //!
 //! Invariant: outputs are at the place that the history named last, or nowhere.
 
-use net_redex::Event;
 use tokio::time::timeout;
 
-use super::speak::{PAUSE, READ};
+use super::speak::PAUSE;
 use super::{Host, HostFault};
 use crate::history::Last;
 use crate::record::Output;
@@ -27,31 +26,8 @@ fn append_id(history: &str, record: u64) -> [u8; 16] {
 
 /// Whether an earlier host has appended the outputs, though the log does not know the id of that append.
 async fn is_out<L: Journal>(log: &L, last: &Last, end: u64) -> Result<bool, Fault> {
-    let start = last.at;
-    if end < start + last.outputs.len() as u64 {
-        return Ok(false);
-    }
-    if last.has_id {
-        // The log knows the id of each append that it keeps. Equal bytes prove nothing: replicas write them
-        // too.
-        return Ok(log.first().await? > start);
-    }
-    let (mut tail, mut next, mut rest) = (log.tail(start), start, &last.outputs[..]);
-    while !rest.is_empty() {
-        let Ok(found) = timeout(READ, tail.next()).await else {
-            return Err(Fault::Passing(format!("event {next} does not arrive")));
-        };
-        for Event { seq, follows, data, .. } in found? {
-            match rest.split_first() {
-                // The log has dropped those before it, the outputs among them.
-                Some(_) if follows > next => return Ok(true),
-                Some((output, others)) if data == *output => (next, rest) = (seq + 1, others),
-                Some(_) => return Ok(false),
-                None => break,
-            }
-        }
-    }
-    Ok(true)
+    // The log knows the id of each append that it keeps. Equal bytes prove nothing: replicas write them too.
+    Ok(end >= last.at + last.outputs.len() as u64 && log.first().await? > last.at)
 }
 
 impl<W: World> Host<W> {
@@ -106,7 +82,7 @@ impl<W: World> Host<W> {
     }
 
     /// Gives the last outputs another place, since others have appended to their log. Returns false if another
-    /// node is the host. Older nodes read it as a step without events.
+    /// node is the host.
     async fn place(&mut self, last: Last, at: u64) -> Result<bool, HostFault> {
         let outputs = last.outputs.into_iter().map(|data| Output { data }).collect();
         self.ran(self.history.read.clone(), at, outputs).await

@@ -6,6 +6,7 @@
 
 use super::{Host, HostFault};
 use crate::inputs::{Cause, Gap};
+use crate::record::Group;
 use crate::world::World;
 
 /// Events that the daemon has handled, and that the state on this node lacks.
@@ -26,7 +27,9 @@ impl Missing {
 
 impl<W: World> Host<W> {
     fn own_gaps(&self, mut gaps: Vec<Gap>) -> Vec<Gap> {
-        gaps.retain(|gap| self.history.group.gets_any(gap.input, &gap.events));
+        let has_key = self.history.spec.as_ref().is_some_and(|spec| !spec.key.is_empty());
+        let gets_any = if has_key { Group::may_get_any } else { Group::gets_any };
+        gaps.retain(|gap| gets_any(&self.history.group, gap.input, &gap.events));
         gaps
     }
 

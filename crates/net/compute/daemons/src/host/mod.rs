@@ -7,6 +7,7 @@
 mod bind;
 mod emit;
 mod gaps;
+mod local;
 mod replicas;
 mod save;
 mod speak;
@@ -21,13 +22,16 @@ use net_daemon::{Control, Health};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::bind::bound;
 use self::gaps::Missing;
+pub(crate) use self::local::Local;
 use self::save::Saving;
 use crate::chain::Chain;
 use crate::history::History;
 use crate::inputs::Inputs;
 use crate::journal::{self, open_history};
 use crate::program::{Crash, Input, Pace, Program, Results, place_of};
+use crate::record::Skip;
 use crate::world::{Events, Fault, Journal, World};
 
 /// Time between two questions to the program how it is.
@@ -66,21 +70,6 @@ impl From<Fault> for HostFault {
     }
 }
 
-/// What a node does for a daemon.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Local {
-    /// `starting`, `standby`, `running`, `degraded`, `unhealthy`, `waiting`, `crash loop` or `failed`.
-    pub(crate) phase: &'static str,
-    /// What was wrong last.
-    pub(crate) reason: Option<String>,
-    /// Events that were handled here as the host.
-    pub(crate) events: u64,
-    /// Whether the program has crashed here.
-    pub(crate) has_crashed: bool,
-    /// Number of the last record of the history whose events the program has handled.
-    pub(crate) done: Option<u64>,
-}
-
 /// What others say to a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Signal {
@@ -88,6 +77,8 @@ pub(crate) struct Signal {
     pub(crate) gone: Option<u64>,
     /// Whether the node wants to do no more for the daemon.
     pub(crate) leaves: bool,
+    /// How often an operator has asked for a restart.
+    pub(crate) restarts: u64,
     /// Until when the node is to have the state ready beside the host.
     pub(crate) standby_until: Option<Instant>,
 }
@@ -110,6 +101,8 @@ pub(crate) struct Host<W: World> {
     is_bound: bool,
     program: Option<Box<dyn Program>>,
     program_name: String,
+    /// The skipped events that the program has been spared so far.
+    skips: Vec<Skip>,
     pace: Pace,
     /// Number of the last step of the history that the program has made.
     done: Option<u64>,
@@ -127,6 +120,8 @@ pub(crate) struct Host<W: World> {
     /// Why the last state was refused, if the share of the team is full.
     refusal: Option<String>,
     is_draining: bool,
+    /// [`Signal::restarts`] when the program started.
+    restarts: u64,
     /// Whether the last outputs are yet to be appended to their log.
     owes: bool,
     /// Number of the last record in which this host gave outputs a place. No earlier host has appended them.
@@ -146,6 +141,7 @@ impl<W: World> Host<W> {
         signal: watch::Receiver<Signal>,
         local: Arc<watch::Sender<Local>>,
     ) -> Result<Self, HostFault> {
+        let restarts = signal.borrow().restarts;
         let log = world.open(&journal::name(name)).await?;
         let (history, chain, next) = open_history(&log, world.seed(name)).await?;
         let spec = history.spec.clone().ok_or(Fault::Missing)?;
@@ -167,6 +163,7 @@ impl<W: World> Host<W> {
             is_recovered: false,
             bound: (history.inputs.clone(), history.output.clone()),
             is_bound: false,
+            skips: Vec::new(),
             tail: log.follow(next),
             program: Some(program),
             pace: if local.borrow().has_crashed { Pace::careful() } else { Pace::default() },
@@ -176,6 +173,7 @@ impl<W: World> Host<W> {
             saving: None,
             refusal: None,
             is_draining: false,
+            restarts,
             owes: true,
             placed: None,
             is_blocked: false,
@@ -195,6 +193,7 @@ impl<W: World> Host<W> {
 
     /// Waits beside the host of the daemon, and then is its host, until another one is or it ends.
     pub(crate) async fn run(&mut self) -> Result<Ended, HostFault> {
+        self.count(|local| local.hosting = None);
         self.show("standby", None);
         if !self.stand_by().await? {
             return Ok(self.ended());
@@ -229,6 +228,14 @@ impl<W: World> Host<W> {
             let is_new = (local.phase, &local.reason) != (new.0, &new.1);
             (local.phase, local.reason) = new;
             is_new
+        });
+    }
+
+    /// Changes facts that others read when they need them, and wakes no one.
+    fn count(&self, change: impl FnOnce(&mut Local)) {
+        self.local.send_if_modified(|local| {
+            change(local);
+            false
         });
     }
 
@@ -283,17 +290,35 @@ impl<W: World> Host<W> {
         Ok(done)
     }
 
+    /// The events of a step without skipped events and those of other replicas.
+    async fn own_events(&mut self, mut events: Vec<Input>) -> Vec<Input> {
+        events.retain(|event| !self.inputs.is_skipped(self.history.skips(), event));
+        let field = self.history.spec.as_ref().map(|spec| spec.key.clone()).unwrap_or_default();
+        let (group, is_cheap) = (self.history.group.clone(), field.is_empty());
+        let select = move || {
+            events.retain(|event| group.gets_by(&field, event));
+            events
+        };
+        if is_cheap { select() } else { self.world.work(select).await }
+    }
+
     /// Has the program handle events.
     async fn handle(&mut self, events: Vec<Input>) -> Result<Results, HostFault> {
-        let (mut pace, names) = (self.pace, self.inputs.names());
+        let (mut pace, names, local) = (self.pace, self.inputs.names(), self.local.clone());
         let work = move |program: &mut dyn Program| match pace.process(program, &events) {
             Ok(results) => Ok((results, pace)),
             Err((Crash(reason), at)) => {
-                let place = place_of(&events[at], &names);
-                Err(Crash(format!("{place}: {reason}")))
+                let suspects = &events[at];
+                let event = suspects.first().filter(|_| suspects.len() == 1);
+                local.send_modify(|local| {
+                    local.crashed_at = event.map(|it| (it.input, it.sequence));
+                });
+                Err(Crash(format!("{}: {reason}", place_of(suspects, &names))))
             }
         };
+        let begun = Instant::now();
         let (results, pace) = self.with(work).await?;
+        self.count(|local| local.busy.add(begun, Instant::now()));
         self.pace = pace;
         Ok(results)
     }

@@ -66,6 +66,7 @@ impl<W: World> Host<W> {
     fn begin(&mut self, state: Bytes, output_at: u64) -> Saving {
         (self.unsaved, self.saved_at) = ((0, 0), Instant::now());
         self.state_bytes = state.len();
+        self.count(|local| local.state_bytes = state.len() as u64);
         let (world, name) = (self.world.clone(), self.name.clone());
         let team = self.history.spec.as_ref().map(|spec| spec.team.clone()).unwrap_or_default();
         Saving {
@@ -106,7 +107,7 @@ impl<W: World> Host<W> {
             let line = "ended without saving its state, because the share of its team is full. Do not trim its \
                         inputs: the next start repeats the events since the last saved state";
             self.tell(vec![line.to_owned()]).await?;
-            self.release(None).await?;
+            self.release().await?;
         }
         if self.leads() { Ok(()) } else { Err(HostFault::Astray) }
     }

@@ -14,7 +14,7 @@ use crate::world::{Fault, Follow, Journal, World};
 /// Time until something that may work a moment later is tried again.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// Time for an event that a log says to have. One that was never safe may be gone.
-pub(super) const READ: Duration = Duration::from_secs(1);
+const READ: Duration = Duration::from_secs(1);
 /// Bytes of a line for the operator.
 const MAX_LINE_BYTES: usize = 2_000;
 

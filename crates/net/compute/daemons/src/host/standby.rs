@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use net_types::EntityId;
 use tokio::time::{Instant, timeout};
 
 use super::{Host, HostFault, Signal};
 use crate::history::History;
 use crate::operator::send;
-use crate::record::Record;
-use crate::world::{Fault, Follow, World};
+use crate::record::{ForkPoint, Record};
+use crate::world::{Fault, Follow, Journal, World};
 
 /// Time until a node says again that it is ready.
 const READY: Duration = Duration::from_secs(1);
@@ -30,21 +32,18 @@ impl<W: World> Host<W> {
             }) {
                 return Err(HostFault::Astray);
             }
-            let (mut events, gaps) = self.inputs.repeat(&until).await?;
+            let (events, gaps) = self.inputs.repeat(&until).await?;
             self.note_missing(gaps);
             self.check_missing()?;
-            events.retain(|event| self.history.group.gets(event.input as usize, event.sequence));
+            let events = self.own_events(events).await;
             // As the host, this node must save them soon: their log may drop them.
             self.unsaved.0 += events.len() as u64;
             self.handle(events).await?;
             self.done = Some(at);
-            self.local.send_if_modified(|local| {
-                local.done = self.done.filter(|_| self.missing.is_none());
-                false
-            });
             // The host has told them.
             self.lines();
         }
+        self.count(|local| local.done = self.missing.is_none().then(|| self.done.unwrap_or(0)));
         self.history.forget_steps(self.done);
         self.check_missing()?;
         let saved = self.history.saved.as_ref();
@@ -54,20 +53,58 @@ impl<W: World> Host<W> {
         }
     }
 
+    /// The state after all steps of the history, and the point at which a fork with it begins.
+    pub(crate) async fn fork(
+        &mut self,
+        fork_key: EntityId,
+    ) -> Result<(Bytes, ForkPoint), HostFault> {
+        self.catch_up().await?;
+        if let Some(missing) = &self.missing {
+            return Err(Fault::Final(missing.text()).into());
+        }
+        if let Some(log) = self.inputs.replaced().first() {
+            return Err(
+                Fault::Final(format!("its input {log} was replaced. Start it first")).into()
+            );
+        }
+        let state = self.with(|program| program.snapshot()).await?;
+        let hashed = state.clone();
+        let hash =
+            self.world.work(move || net_crypto::digest(b"net-daemon-state-v1", &[&hashed])).await;
+        let point = ForkPoint {
+            parent: self.name.clone(),
+            parent_key: self.chain.entity(),
+            fork_key,
+            history: self.log.id().to_owned(),
+            head: self.chain.head(),
+            read: self.inputs.read(),
+            state: hash.to_vec().into(),
+        };
+        Ok((state, point))
+    }
+
+    /// The ids of the logs that the program has read.
+    pub(crate) fn input_ids(&self) -> Vec<String> {
+        self.inputs.ids()
+    }
+
     /// Follows the host until this node may take its place. Returns false if it will not.
     pub(super) async fn stand_by(&mut self) -> Result<bool, HostFault> {
-        let own = self.world.own();
+        let (own, known) = (self.world.own(), self.history.incarnation);
         loop {
             self.catch_up().await?;
-            let Signal { gone, leaves, standby_until } = *self.signal.borrow_and_update();
+            let Signal { gone, leaves, standby_until, .. } = *self.signal.borrow_and_update();
             let may_claim = |history: &History| {
-                let is_free = history.host.is_none() && history.heir.is_none_or(|heir| heir == own);
-                is_free || history.host == Some(own) || gone == Some(history.incarnation)
+                history.host.is_none_or(|host| host == own) || gone == Some(history.incarnation)
             };
             if leaves || !self.history.is_wanted() {
                 // A former run of this node may not have said that it ended.
-                self.release(None).await?;
+                self.release().await?;
                 return Ok(false);
+            }
+            if self.leads() && self.history.incarnation > known {
+                // The host has handed the daemon over. No earlier run of this node has used the incarnation.
+                return Ok(true);
             }
             if may_claim(&self.history) {
                 let claim = |history: &History| {

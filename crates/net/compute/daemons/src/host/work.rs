@@ -1,12 +1,16 @@
 //! Being the host: doing what operators want, and handling events.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use net_daemon::Control;
+use net_types::NodeId;
+use tokio::time::Instant;
 
 use super::save::SAVE_TIME;
 use super::{Host, HostFault, LOOK};
 use crate::history::History;
+use crate::program::{Input, place_of};
 use crate::record::{DaemonCommand, Output, Record, Spec};
 use crate::world::{Follow, World};
 
@@ -34,16 +38,28 @@ impl<W: World> Host<W> {
                 // Who begins with a later state does not know of the outputs before it.
                 self.save_now(None).await?;
             }
-            self.release(None).await?;
+            self.release().await?;
             return Ok(false);
         }
         let Some(spec) = self.history.spec.clone() else { return Ok(true) };
+        self.count(|local| {
+            local.read = self.inputs.read();
+            let (_, shown) = local.hosting.get_or_insert_with(|| (Instant::now(), Arc::default()));
+            if **shown != spec {
+                *shown = Arc::new(spec.clone());
+            }
+        });
         // The next host appends outputs that this one cannot append.
         if self.heir().is_none() {
             if !self.bind().await? || !self.emit().await? {
                 return Ok(false);
             }
             self.tell_recovery().await?;
+            if self.signal.borrow().restarts != self.restarts {
+                self.control(Control::Shutdown { grace_ms: GRACE_MS }).await?;
+                self.save_now(None).await?;
+                return Err(HostFault::Astray);
+            }
             if spec.program != self.program_name {
                 self.update(spec).await?;
                 return Ok(false);
@@ -53,14 +69,14 @@ impl<W: World> Host<W> {
             None => self.is_draining = false,
             Some(target) if target == own => {
                 let stay = |history: &History| {
-                    let ask = DaemonCommand::Target { node: None };
+                    let ask = DaemonCommand::Stay {};
                     (history.target() == Some(own)).then(|| vec![Record::Asked { ask }])
                 };
                 self.say(stay).await?;
             }
             Some(target) if self.history.ready == Some(target) => {
                 self.control(Control::DrainFinish).await?;
-                self.release(Some(target)).await?;
+                self.hand_over(target).await?;
                 return Ok(false);
             }
             Some(_) if !self.is_draining => {
@@ -73,13 +89,26 @@ impl<W: World> Host<W> {
     }
 
     /// Says that this node does no more for the daemon, if it is its host.
-    pub(super) async fn release(&mut self, heir: Option<u64>) -> Result<(), HostFault> {
+    pub(super) async fn release(&mut self) -> Result<(), HostFault> {
         let own = self.world.own();
         let release = move |history: &History| {
             let incarnation = history.incarnation;
-            (history.host == Some(own)).then(|| vec![Record::Released { incarnation, heir }])
+            (history.host == Some(own)).then(|| vec![Record::Released { incarnation }])
         };
         self.say(release).await.map(drop)
+    }
+
+    /// Makes a node the host, unless its move was given up meanwhile.
+    async fn hand_over(&mut self, heir: u64) -> Result<(), HostFault> {
+        let (own, is_emitted) = (self.world.own(), !self.owes);
+        let hand = move |history: &History| {
+            let spec = history.spec.as_ref().filter(|spec| spec.target == Some(heir))?;
+            let reason = &spec.last_move.as_ref()?.reason;
+            let text = format!("moved from {} to {}: {reason}", NodeId(own), NodeId(heir));
+            let handed = Record::Handed { incarnation: history.incarnation, heir, is_emitted };
+            (history.host == Some(own)).then(|| vec![Record::Noted { text }, handed])
+        };
+        self.say(hand).await.map(drop)
     }
 
     /// Handles the next events, or waits for something to do.
@@ -105,7 +134,23 @@ impl<W: World> Host<W> {
         if self.pass_gaps().await? {
             return Ok(());
         }
-        let parts = self.process().await?;
+        self.history.skips().clone_into(&mut self.skips);
+        let (read, events) = (self.inputs.read(), self.inputs.take(&self.skips));
+        let skipped = events.last().filter(|it| self.inputs.is_skipped(&self.skips, it)).cloned();
+        let parts = self.process(read, events).await?;
+        self.commit(parts).await?;
+        if let Some(event) = skipped
+            && !self.owes
+        {
+            self.tell(vec![format!("skipped {}", place_of(&[event], &self.inputs.names()))])
+                .await?;
+            self.save_now(None).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the parts of a step to the history, and their outputs to their log.
+    async fn commit(&mut self, parts: Vec<Part>) -> Result<(), HostFault> {
         let count = parts.len();
         for (number, (read, outputs)) in parts.into_iter().enumerate() {
             // What the program has done beyond that is done again, here or elsewhere.
@@ -116,7 +161,7 @@ impl<W: World> Host<W> {
             let is_said = self.ran(read, output_at, outputs).await?;
             if !is_said || (!self.emit().await? && number + 1 < count) {
                 if let Some(heir) = self.heir() {
-                    self.release(Some(heir)).await?;
+                    self.hand_over(heir).await?;
                 }
                 return Err(HostFault::Astray);
             }
@@ -125,10 +170,12 @@ impl<W: World> Host<W> {
     }
 
     /// Has the program handle what there is, and cuts its outputs into parts that a record has room for.
-    async fn process(&mut self) -> Result<Vec<Part>, HostFault> {
-        let mut read = self.inputs.read();
-        let mut events = self.inputs.take();
-        events.retain(|event| self.history.group.gets(event.input as usize, event.sequence));
+    async fn process(
+        &mut self,
+        mut read: Vec<u64>,
+        events: Vec<Input>,
+    ) -> Result<Vec<Part>, HostFault> {
+        let events = self.own_events(events).await;
         if events.is_empty() {
             // Other replicas handle them. If this host dies, the next one passes them again.
             return Ok(Vec::new());
@@ -168,10 +215,7 @@ impl<W: World> Host<W> {
         self.tell(notes).await?;
         self.unsaved.0 += places.len() as u64;
         self.unsaved.1 += bytes as u64;
-        self.local.send_if_modified(|local| {
-            local.events += places.len() as u64;
-            false
-        });
+        self.count(|local| local.events += places.len() as u64);
         parts.push((self.inputs.read(), part));
         Ok(parts)
     }
@@ -184,9 +228,12 @@ impl<W: World> Host<W> {
         outputs: Vec<Output>,
     ) -> Result<bool, HostFault> {
         let (own, incarnation) = (self.world.own(), self.history.incarnation);
+        let skips = self.skips.clone();
         let ran = |history: &History| {
             let is_host = history.host == Some(own) && history.incarnation == incarnation;
-            let is_host = is_host && history.may_read(&read);
+            // The program may have handled an event that an operator has skipped meanwhile.
+            let is_valid = history.read == read || history.skips() == skips;
+            let is_host = is_host && is_valid && history.may_read(&read);
             let (read, outputs) = (read.clone(), outputs.clone());
             is_host.then(|| vec![Record::Ran { incarnation, read, output_at, outputs }])
         };

@@ -11,7 +11,8 @@ use net_types::lock;
 
 use super::sim::{Shared, SimWorld, sum};
 use crate::hosts::Hosts;
-use crate::record::{DaemonCommand, Group, LogName, Spec};
+use crate::placement::Balancer;
+use crate::record::{DaemonCommand, Group, LogName, Record, Spec};
 use crate::supervisor::{Seen, Supervisor};
 use crate::{letter, operator};
 
@@ -21,12 +22,13 @@ const EVENTS: usize = 400;
 const STRANGE: &str = "hello";
 const INPUTS: [&str; 2] = ["clicks", "keys"];
 
-pub(super) struct Node(Option<Running>);
+pub(super) struct Node(Option<[Running; 2]>);
 
 pub(super) fn start(shared: &Arc<Shared>, own: u64) -> Node {
     let world = SimWorld { own, shared: shared.clone() };
     lock(&shared.nodes).insert(own, Arc::new(Hosts::new(world.clone())));
-    Node(Some(shared.reconciler.run(Supervisor::new(world, Seen::default()))))
+    let balancer = shared.reconciler.run(Balancer::new(world.clone()));
+    Node(Some([balancer, shared.reconciler.run(Supervisor::new(world, Seen::default()))]))
 }
 
 pub(super) fn kill(shared: &Arc<Shared>, own: u64, node: &mut Node) {
@@ -66,13 +68,21 @@ pub(super) async fn create_group(
         program: program.to_owned(),
         inputs: inputs.iter().map(|name| LogName { name: name.clone() }).collect(),
         output,
-        requires: String::new(),
         is_running: true,
-        target: None,
-        team: String::new(),
+        ..Spec::default()
     };
+    create_from(shared, name, &spec, group).await;
+}
+
+pub(super) async fn create_from(
+    shared: &Arc<Shared>,
+    name: &str,
+    spec: &Spec,
+    group: Option<Group>,
+) {
+    let group: Vec<_> = group.into_iter().map(|group| Record::Grouped { group }).collect();
     // The answer may have been lost.
-    while operator::create(&operator(shared), name, &spec, group.clone()).await.is_err() {}
+    while operator::create(&operator(shared), name, spec, group.clone()).await.is_err() {}
 }
 
 pub(super) async fn ask(shared: &Arc<Shared>, ask: DaemonCommand) {
@@ -83,7 +93,7 @@ pub(super) async fn ask(shared: &Arc<Shared>, ask: DaemonCommand) {
 async fn disturb(shared: &Arc<Shared>, nodes: &mut [Node]) {
     let own = shared.below(NODES);
     match shared.below(10) {
-        0..3 => ask(shared, DaemonCommand::Target { node: Some(own) }).await,
+        0..3 => ask(shared, DaemonCommand::move_to(own, "test")).await,
         3..5 => {
             let hosts = lock(&shared.nodes).get(&own).cloned();
             if let Some(hosts) = hosts.filter(|_| shared.below(2) == 0) {
@@ -115,7 +125,7 @@ async fn disturb(shared: &Arc<Shared>, nodes: &mut [Node]) {
 
 /// Each output follows from the one before by the next event of either input, so that none is missing, doubled
 /// or out of order.
-fn check(seed: u64, outputs: &[Bytes]) {
+pub(super) fn check(seed: u64, outputs: &[Bytes]) {
     let (mut next, mut before) = ([0, 0], 0);
     for (number, output) in outputs.iter().enumerate() {
         let text = String::from_utf8(output.to_vec()).unwrap();

@@ -27,7 +27,7 @@ fn hosts(shared: &Arc<Shared>) -> BTreeMap<String, Vec<u64>> {
     found
 }
 
-async fn settle(shared: &Arc<Shared>, daemons: usize) -> BTreeMap<String, Vec<u64>> {
+pub(super) async fn settle(shared: &Arc<Shared>, daemons: usize) -> BTreeMap<String, Vec<u64>> {
     for _ in 0..600 {
         let found = hosts(shared);
         if found.len() == daemons && found.values().all(|nodes| nodes.len() == 1) {
@@ -67,8 +67,9 @@ async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     }
     shared.is_calm.store(true, Ordering::Relaxed);
     settle(&shared, DAEMONS).await;
-    // Calls of the last changes end.
-    tokio::time::sleep(Duration::from_secs(120)).await;
+    // The balancer would try a liar again every few minutes.
+    lock(&shared.liars).clear();
+    tokio::time::sleep(Duration::from_secs(1_200)).await;
     let before = settle(&shared, DAEMONS).await;
     let (actions, calls) = (shared.reconciler.actions(), shared.calls.load(Ordering::Relaxed));
     tokio::time::sleep(Duration::from_secs(600)).await;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use net_types::lock;
 
-use super::chaos::{Node, ask, create_group, kill, operator, start};
+use super::chaos::{Node, ask, create_from, create_group, kill, operator, start};
 use super::sim::Shared;
 use crate::operator::read_history;
-use crate::record::{DaemonCommand, Group};
+use crate::record::{DaemonCommand, Group, LogName, Spec};
 
 const NODES: u64 = 5;
 const EVENTS: usize = 300;
@@ -53,10 +53,20 @@ async fn change_numbers(seeds: u64) {
     for seed in 0..seeds {
         let (shared, mut nodes) = begin(seed);
         let group = Group { replicas: 3, change: 1, held: Some(1), ..Group::default() };
-        let (inputs, output) = (["images".to_owned()], "small".to_owned());
-        create_group(&shared, ("echo", "counter"), &inputs, output, Some(group)).await;
+        let key = if seed % 2 == 0 { "" } else { "user" }.to_owned();
+        let (inputs, output) = (vec![LogName { name: "images".to_owned() }], "small".to_owned());
+        let spec = Spec {
+            program: "echo".to_owned(),
+            inputs,
+            output,
+            key,
+            is_running: true,
+            ..Spec::default()
+        };
+        create_from(&shared, "counter", &spec, Some(group)).await;
         for number in 0..EVENTS {
-            shared.append("images", number.to_string().into());
+            let field = if number % 10 == 0 { "other" } else { "user" };
+            shared.append("images", format!(r#"{{"{field}":{}}}"#, shared.below(7)).into());
             tokio::time::sleep(Duration::from_millis(shared.below(100))).await;
             match shared.below(30) {
                 0 => {

@@ -158,7 +158,7 @@ async fn a_daemon_says_why_it_waits_and_moves_all_the_same() {
             let host = read_history(&shared).await.host.unwrap();
             let next = (host + 1) % NODES;
             if log == "totals" {
-                ask(&shared, DaemonCommand::Target { node: Some(next) }).await;
+                ask(&shared, DaemonCommand::move_to(next, "test")).await;
                 while read_history(&shared).await.host != Some(next) {}
                 until(reason, || waits(reason)).await;
             }

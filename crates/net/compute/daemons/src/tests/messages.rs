@@ -1,6 +1,6 @@
 //! What nodes of other versions send and expect. MessagePack has the same names as JSON.
 
-use crate::protocol::{Assign, Assignment, DaemonInfo, DaemonsError, Ensure, NodeCapacity, Order};
+use crate::protocol::{Assign, Assignment, DaemonInfo, DaemonsError, Order};
 
 /// Parses what the first version with this form sent, and writes it again. So a later field needs
 /// `#[serde(default, skip_serializing_if = ..)]`, and older nodes still understand the rest.
@@ -15,7 +15,6 @@ macro_rules! pinned {
 fn messages_keep_their_form() {
     let settings = r#"{"program":"x","inputs":["a"],"output":"b","requires":null}"#;
     pinned! {
-        Ensure: r#"{"daemon":"d","gone":5}"#;
         Order: &format!(r#"{{"daemon":"d","wish":{{"Create":{settings}}}}}"#);
         Order: r#"{"daemon":"d","wish":"Start"}"#;
         Order: r#"{"daemon":"d","wish":"Stop"}"#;
@@ -24,7 +23,6 @@ fn messages_keep_their_form() {
         Order: r#"{"daemon":"d","wish":{"Scale":{"replicas":3,"standbys":null}}}"#;
         Assignment: r#"{"phase":"running","reason":null}"#;
         Assign: r#"{"daemon":"d","gone":5,"is_standby":false,"known":{"phase":"running","reason":null}}"#;
-        NodeCapacity: r#"{"daemons":4,"siblings":1,"done":7}"#;
         DaemonInfo: &format!(
             r#"{{"name":"d","identity":"i","settings":{settings},"program":"x","is_wanted":true,"host":1,"target":null,"incarnation":2,"phase":"running","reason":null,"read":[5],"output_at":6}}"#
         );

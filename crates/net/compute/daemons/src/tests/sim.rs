@@ -8,15 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_reconcile::Reconciler;
 use net_redex::Event;
-use net_types::{NodeId, UnixMillis, lock};
+use net_types::{UnixMillis, lock};
 use tokio::sync::Notify;
 
 use crate::hosts::Hosts;
-use crate::leave::room;
-use crate::placement::order;
 use crate::program::{Crash, Input, Program, Results};
 use crate::protocol::{Assign, Assignment};
-use crate::record::{Group, Spec, State};
+use crate::record::State;
 use crate::supervisor::Mesh;
 use crate::world::{Events, Fault, Follow, Journal, World};
 
@@ -73,6 +71,8 @@ pub(super) struct Shared {
     pub(super) nodes: Mutex<BTreeMap<u64, Arc<Hosts<SimWorld>>>>,
     /// Nodes that say that they look after daemons and do not.
     pub(super) liars: Mutex<BTreeSet<u64>>,
+    /// The zone whose links to the other zones are slow.
+    pub(super) slow_zone: Mutex<Option<u64>>,
     /// What all nodes did for daemons, and how often they called each other.
     pub(super) reconciler: Reconciler,
     pub(super) calls: AtomicU64,
@@ -93,6 +93,7 @@ impl Shared {
             cut: Mutex::default(),
             nodes: Mutex::default(),
             liars: Mutex::default(),
+            slow_zone: Mutex::default(),
             reconciler: Reconciler::default(),
             calls: AtomicU64::new(0),
             is_calm: AtomicBool::new(false),
@@ -142,7 +143,7 @@ impl Shared {
         lock(&self.logs).entry(log.to_owned()).or_default().extend(vec![event]);
     }
 
-    async fn delay(&self) {
+    pub(super) async fn delay(&self) {
         tokio::time::sleep(Duration::from_micros(self.below(20_000))).await;
     }
 }
@@ -187,7 +188,7 @@ impl SimWorld {
     }
 
     /// The daemons of another node, if this one hears it.
-    fn heard(&self, node: u64) -> Option<Arc<Hosts<Self>>> {
+    pub(super) fn heard(&self, node: u64) -> Option<Arc<Hosts<Self>>> {
         let cut = lock(&self.shared.cut);
         let is_cut = node != self.own && (cut.contains(&node) || cut.contains(&self.own));
         lock(&self.shared.nodes).get(&node).filter(|_| !is_cut).cloned()
@@ -386,6 +387,9 @@ struct Echo {
 
 impl Program for Echo {
     fn process(&mut self, events: &[Input]) -> Result<Results, Crash> {
+        if events.iter().any(|event| event.data == "poison") {
+            return Err(Crash("poison".to_owned()));
+        }
         let output = |event: &Input| {
             self.total = self.total.map(|total| total + 1);
             Ok(vec![self.total.unwrap_or(event.sequence).to_string().into()])
@@ -420,8 +424,8 @@ impl World for SimWorld {
         self.own
     }
 
-    fn seed(&self, _: &str) -> [u8; 32] {
-        [7; 32]
+    fn seed(&self, daemon: &str) -> [u8; 32] {
+        net_crypto::digest(b"test", &[daemon.as_bytes()])
     }
 
     async fn open(&self, name: &str) -> Result<SimLog, Fault> {
@@ -503,15 +507,6 @@ impl Mesh for SimWorld {
         }
     }
 
-    async fn candidates(&self, daemon: &str, _: &Spec, _: &Group) -> Vec<u64> {
-        self.shared.delay().await;
-        let nodes = lock(&self.shared.nodes).clone();
-        let cut = lock(&self.shared.cut).clone();
-        let heard = nodes.into_iter().filter(|(node, _)| !cut.contains(node));
-        let rooms = heard.map(|(node, hosts)| (NodeId(node), Some(room(&hosts, daemon))));
-        order(daemon, rooms.collect(), &[], |_| None).into_iter().map(|node| node.0).collect()
-    }
-
     fn attend(
         &self,
         node: u64,
@@ -544,14 +539,6 @@ impl Mesh for SimWorld {
 
     fn hears(&self, node: u64) -> bool {
         self.heard(node).is_some()
-    }
-
-    fn reconciler(&self) -> &Reconciler {
-        &self.shared.reconciler
-    }
-
-    fn machine(&self, _: u64) -> Option<String> {
-        None
     }
 
     fn title(&self, node: u64) -> String {

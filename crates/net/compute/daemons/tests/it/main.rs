@@ -3,7 +3,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use net_blobs::BlobStorage;
@@ -12,6 +13,10 @@ use net_daemons::{DaemonHost, DaemonInfo, Factory, HostOptions, NewDaemon};
 use net_node::{EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 use net_redex::{Position, Settings, Storage};
 
+/// The first program that gets the event `hang` waits for the end of its test.
+static HAS_HUNG: AtomicBool = AtomicBool::new(false);
+static MAY_CONTINUE: OnceLock<()> = OnceLock::new();
+
 /// Counts events, and panics at some.
 #[derive(Default)]
 struct Counter(u64);
@@ -19,6 +24,9 @@ struct Counter(u64);
 impl MeshDaemon for Counter {
     fn process(&mut self, event: &Event<'_>, out: &mut Outputs) -> Result<(), DaemonError> {
         assert_ne!(event.data, b"crash");
+        if event.data == b"hang" && !HAS_HUNG.swap(true, Ordering::Relaxed) {
+            MAY_CONTINUE.wait();
+        }
         self.0 += 1;
         out.send(self.0.to_string());
         Ok(())
@@ -191,4 +199,32 @@ async fn daemons_stop_when_a_merge_gives_their_logs_names_to_other_logs() {
     assert_eq!(output.end().await, Ok(0));
     server.host.daemons().start("writes").await.unwrap();
     server.read("out/writes", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_end_the_move_from_a_hung_host_either_way() {
+    let folder = tempfile::tempdir().unwrap();
+    let first = Node::start(1, folder.path(), None).await;
+    first.run("one", "totals", None).await.unwrap();
+    first.append("in/one", &["hang"]).await;
+    first.until("one", |_| HAS_HUNG.load(Ordering::Relaxed)).await;
+    let second = Node::start(2, folder.path(), Some(&first)).await;
+    let (daemons, force, to) =
+        (first.host.daemons(), first.host.interventions(), second.node.node_id());
+    let results = [
+        daemons.move_to("one", to).await,
+        force.kill_migration("one", to).await,
+        force.force_cutover("one", to).await,
+        daemons.move_to("one", to).await,
+        force.force_cutover("one", to).await,
+    ];
+    MAY_CONTINUE.set(()).unwrap();
+    assert_eq!(
+        results.each_ref().map(Result::is_ok),
+        [true, true, false, true, true],
+        "{results:?}"
+    );
+    first.until("one", |daemon| daemon.host == Some(to.0) && first.host.hosted().is_empty()).await;
+    first.append("in/one", &["a"]).await;
+    assert_eq!(first.read("totals", 2).await, ["1", "2"]);
 }

@@ -94,7 +94,7 @@ fn a_freeze_needs_two_operators() {
     answer(folder, &["identity", "create", "eve"]);
     let freeze = ["ice", "freeze", "--reason", "bad deploy", "--yes"];
     let preview = says(folder, "eve", &["ice", "freeze", "--reason", "bad deploy", "--preview"]);
-    assert_eq!(preview["nodes"], 2);
+    assert!(preview["effects"].to_string().contains("on 2 nodes") && preview["signatures"] == 2);
     assert_eq!(code(folder, "eve", &freeze), 5);
     assert_eq!(code(folder, "alice", &freeze[..4]), 2, "no terminal to ask, and no --yes");
 
@@ -277,7 +277,7 @@ fn a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
     let failed = fails(folder, "0", &enter, 7, "daemon counter: no other node runs daemons");
     let said = String::from_utf8_lossy(&failed.stderr);
     assert!(said.contains("log clicks: this node has the only replica"), "{said}");
-    assert_eq!(says(folder, "0", &["admin", "ls"])[0]["state"], "maintenance");
+    assert_eq!(says(folder, "0", &["admin", "ls"])[0]["state"], "drain failed");
     assert_eq!(says(folder, "0", &["admin", "exit-maintenance"])["state"], "cordoned");
     assert_eq!(says(folder, "0", &["admin", "uncordon"])["state"], "in service");
 

@@ -1,6 +1,6 @@
 //! The commands of daemons.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
@@ -13,6 +13,7 @@ Examples:
   net-mesh daemon run counter.wasm --input clicks --output totals
   net-mesh daemon run detector.wasm --input pictures --output finds --require 'hardware.memory_gb >= 16'
   net-mesh daemon run resize.wasm --input images --replicas 3    each event goes to one of three replicas
+  net-mesh daemon run count.wasm --input clicks --replicas 4 --key user
   net-mesh daemon run ledger.wasm --input payments --standbys 2  two other nodes have the state ready")]
     Run(RunDaemon),
     /// List daemons, and the nodes that they are on
@@ -40,16 +41,52 @@ Examples:
         #[arg(long, short)]
         follow: bool,
     },
-    /// Move a daemon to another node, while events arrive
+    /// Move a daemon to a node while events arrive, and keep it there
     #[command(after_help = "\
 Examples:
-  net-mesh daemon migrate counter --to 3d40")]
+  net-mesh daemon migrate counter --to 3d40
+  net-mesh daemon migrate counter --auto")]
     Migrate {
         /// Name of the daemon
         name: String,
         /// Id of the node, or its beginning; see `net-mesh graph`
-        #[arg(long, value_name = "NODE")]
-        to: String,
+        #[arg(long, value_name = "NODE", required_unless_present = "auto")]
+        to: Option<String>,
+        /// Let the mesh choose its node again
+        #[arg(long, conflicts_with = "to")]
+        auto: bool,
+    },
+    /// Show why a daemon runs where it does, and the score of each node
+    #[command(after_help = "\
+Examples:
+  net-mesh daemon why resize
+Nodes are sorted by the replicas in their zone, then by points. Fewer are better.")]
+    Why {
+        /// Name of the daemon
+        name: String,
+    },
+    /// Start a new daemon with the present state and the inputs of another one
+    #[command(after_help = "\
+Examples:
+  net-mesh daemon fork ledger --name trial --module v2.wasm --output trial-totals")]
+    Fork(ForkDaemon),
+    /// List the ancestors of a fork, and check their proofs
+    #[command(after_help = "\
+Examples:
+  net-mesh daemon lineage trial")]
+    Lineage {
+        /// Name of the daemon
+        name: String,
+    },
+    /// Leave out the event at which a daemon crashes. The event stays in its log
+    #[command(after_help = "\
+Examples:
+  net-mesh daemon skip counter 1042")]
+    Skip {
+        /// Name of the daemon or of its replica
+        name: String,
+        /// Sequence number of the event, as `daemon status` shows it
+        event: u64,
     },
     /// Change the number of replicas that share the events of a daemon
     #[command(after_help = "\
@@ -132,18 +169,46 @@ pub struct RunDaemon {
     /// fails
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub standbys: u32,
+    /// Field of JSON events, such as user or user.id. Events with equal values go to the same replica
+    #[arg(long, value_name = "FIELD")]
+    pub key: Option<String>,
+}
+
+/// What `daemon fork` takes.
+#[derive(Debug, Args)]
+pub struct ForkDaemon {
+    /// The daemon whose state is copied. It keeps running
+    pub parent: String,
+    /// Name of the fork
+    #[arg(long)]
+    pub name: String,
+    /// Its module, or `native:KIND` [default: the program of the parent]
+    #[arg(long)]
+    pub module: Option<PathBuf>,
+    /// Log for its outputs [default: none; its outputs are dropped]
+    #[arg(long, value_name = "LOG")]
+    pub output: Option<String>,
+}
+
+/// The program, if nodes have it.
+pub(super) fn native(module: &Path) -> Option<&str> {
+    module.to_str().filter(|module| module.starts_with(NATIVE))
+}
+
+impl DaemonCommand {
+    /// Whether the command stores a module as a blob.
+    pub fn uploads_module(&self) -> bool {
+        matches!(self, Self::Run(RunDaemon { module, .. }) | Self::Update { module, .. }
+            | Self::Fork(ForkDaemon { module: Some(module), .. }) if native(module).is_none())
+    }
 }
 
 impl RunDaemon {
     /// The name of the daemon.
     pub fn name(&self) -> String {
-        let kind = self.native().and_then(|native| native.strip_prefix(NATIVE)).map(str::to_owned);
+        let kind =
+            native(&self.module).and_then(|native| native.strip_prefix(NATIVE)).map(str::to_owned);
         let stem = || self.module.file_stem().map(|stem| stem.to_string_lossy().into_owned());
         self.name.clone().or(kind).or_else(stem).unwrap_or_default()
-    }
-
-    /// The program, if nodes have it.
-    pub fn native(&self) -> Option<&str> {
-        self.module.to_str().filter(|module| module.starts_with(NATIVE))
     }
 }

@@ -113,7 +113,11 @@ pub(super) fn of_daemon(command: &DaemonCommand) -> Result<Vec<Intent>, Failure>
             Ok(wants)
         }
         DaemonCommand::Ls => Ok(vec![daemon("")?]),
+        DaemonCommand::Fork(fork) => Ok(vec![daemon(&fork.parent)?, daemon(&fork.name)?]),
         DaemonCommand::Status { name }
+        | DaemonCommand::Why { name }
+        | DaemonCommand::Lineage { name }
+        | DaemonCommand::Skip { name, .. }
         | DaemonCommand::Logs { name, .. }
         | DaemonCommand::Migrate { name, .. }
         | DaemonCommand::Update { name, .. }

@@ -24,5 +24,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<function::Function>()?;
     module.add_class::<values::Payloads>()?;
     module.add_function(wrap_pyfunction!(object::engine, module)?)?;
+    module.add_function(wrap_pyfunction!(object::buses, module)?)?;
     runtime::end_with_interpreter(module.py())
 }

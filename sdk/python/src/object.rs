@@ -40,6 +40,12 @@ pub(crate) fn engine() -> Object {
     Object::new(Arc::new(aspen_sdk::Engine::default()))
 }
 
+/// The object that starts event buses.
+#[pyfunction]
+pub(crate) fn buses() -> Object {
+    Object::new(Arc::new(net_sdk_bus::Buses))
+}
+
 impl Object {
     pub(crate) fn new(inner: Arc<dyn net_sdk::Object>) -> Self {
         Self { inner, process: std::process::id() }

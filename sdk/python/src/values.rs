@@ -64,7 +64,7 @@ pub(crate) fn value_of(value: &Bound<'_, PyAny>) -> PyResult<Value> {
         return Ok(Value::Object(object.get().own(value.py())?));
     }
     if let Ok(payloads) = value.cast::<Payloads>() {
-        return Ok(Value::List(payloads.get().0.clone()));
+        return Ok(payloads.get().0.clone());
     }
     if let Ok(function) = value.extract::<Py<Function>>() {
         return Ok(Value::Function(Arc::new(Shared(function))));
@@ -79,7 +79,7 @@ pub(crate) fn value_of(value: &Bound<'_, PyAny>) -> PyResult<Value> {
 
 /// Values of Python as the bytes that they travel as, for an operation that takes many.
 #[pyclass(frozen, module = "net_mesh._native")]
-pub(crate) struct Payloads(Vec<Value>);
+pub(crate) struct Payloads(Value);
 
 #[pymethods]
 impl Payloads {
@@ -99,7 +99,29 @@ impl Payloads {
         }
         let (all, mut start) = (Bytes::from(all), 0);
         let payload = |end| Value::Bytes(all.slice(std::mem::replace(&mut start, end)..end));
-        Ok(Self(ends.into_iter().map(payload).collect()))
+        Ok(Self(Value::List(ends.into_iter().map(payload).collect())))
+    }
+
+    /// The same as one buffer for the event bus: each value is its length and its bytes.
+    #[staticmethod]
+    fn packed(values: &Bound<'_, PyAny>) -> PyResult<Self> {
+        let mut all = Vec::new();
+        let mut add = |bytes: &[u8]| {
+            // The bus rejects a length that does not fit.
+            all.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes());
+            all.extend_from_slice(bytes);
+        };
+        for value in values.try_iter()? {
+            let value = value?;
+            if let Ok(bytes) = value.cast_exact::<PyBytes>() {
+                add(bytes.as_bytes());
+            } else if let Ok(text) = value.cast_exact::<PyString>() {
+                add(text.encode_utf8()?.as_bytes());
+            } else {
+                add(&payload(&value)?);
+            }
+        }
+        Ok(Self(Value::Bytes(all.into())))
     }
 }
 

@@ -57,6 +57,7 @@ class Program:
         for line in self.process.stdout:
             said.append(line)
             if ready in line:
+                self.line = line.strip()
                 return
         raise RuntimeError(f"{command} ended: {''.join(said)}")
 

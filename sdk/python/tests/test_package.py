@@ -75,6 +75,7 @@ class Readme(unittest.TestCase):
         expected = {
             "hello": ["Hello, Ann!", "too slow"],
             "typed": ["Good morning, Ann!"],
+            "orders": ["3"],
             "plain": ["Hello, Bob!"],
             "sensors": ["sensors/temperature 21.5"],
             "store": ["0 {'item': 'tea'}", "['Buy milk']", "b'remember the milk'"],

@@ -4,11 +4,12 @@ import { engine, type NativeObject, now, run } from "./engine.js";
 import { Jobs } from "./jobs.js";
 import { Lease, Lock } from "./lock.js";
 import { type Node, opened } from "./node.js";
+import { Operator } from "./operators.js";
 import { Queue } from "./queue.js";
 import type { Change, Entry } from "./records.js";
 import { type Stream, stream } from "./stream.js";
 import { Transaction } from "./transaction.js";
-import { encode, seconds, type WaitOptions } from "./values.js";
+import { encode, type Path, pathOf, seconds, type WaitOptions } from "./values.js";
 
 /** How to connect to a cluster. */
 export interface ConnectOptions extends WaitOptions {
@@ -159,6 +160,11 @@ export class Cluster implements AsyncDisposable {
   /** The jobs of the cluster: submit them, wait for their results, and list them. */
   get jobs(): Jobs {
     return new Jobs(now(this.#native, "jobs"));
+  }
+
+  /** The commands of operators, signed with a key file. `program` is `aspen-cli`, if `PATH` lacks it. */
+  operator(options: { key?: Path; program?: Path } = {}): Operator {
+    return new Operator(now(this.#native, "operator", pathOf(options.key), pathOf(options.program)));
   }
 
   /** Ends the connection. Everything that waits for an answer fails. */

@@ -52,6 +52,12 @@ export interface DaemonOptions extends WaitOptions {
   output?: string;
   /** What its node must have, as a question for `Node.find`. */
   requires?: string;
+  /** Replicas that share its events. */
+  replicas?: number;
+  /** Other nodes that keep its state ready. */
+  standbys?: number;
+  /** A field of JSON events. Events with equal values go to the same replica. */
+  key?: string;
 }
 
 /** How a daemon is. */
@@ -66,6 +72,10 @@ export interface DaemonStatus {
   reason: string | null;
   /** For each input, the number of the next event. */
   read: number[];
+  /** Events that it has yet to read, if that is known. */
+  lag?: number;
+  /** The event at which it crashes. */
+  crashes_at?: number;
 }
 
 /** The daemons of the mesh. They run on nodes that can run them, and continue elsewhere if their node fails. */
@@ -82,8 +92,38 @@ export class Daemons {
    * WebAssembly module.
    */
   async run(name: string, program: string, options: DaemonOptions): Promise<void> {
-    const { inputs, output, requires } = options;
-    await run(this.#native, "run", [name, program, inputs, output, requires], options);
+    const { inputs, output, requires, replicas, standbys, key } = options;
+    await run(this.#native, "run", [name, program, inputs, output, requires, replicas, standbys, key], options);
+  }
+
+  /** Starts a new daemon with the present state and the inputs of `parent`. */
+  async fork(parent: string, name: string, options?: WaitOptions & { program?: string; output?: string }): Promise<void> {
+    await run(this.#native, "fork", [parent, name, options?.program, options?.output], options);
+  }
+
+  /** The ancestors of a fork, its parent first. An ancestor whose proof fails has a `fault`. */
+  async lineage(name: string, options?: WaitOptions): Promise<Record<string, any>[]> {
+    return await run(this.#native, "lineage", [name], options);
+  }
+
+  /** The `reason` why a daemon runs where it does, and the scores of the `nodes`. */
+  async why(name: string, options?: WaitOptions): Promise<Record<string, any>> {
+    return await run(this.#native, "why", [name], options);
+  }
+
+  /** Begins to change the number of replicas. */
+  async scale(name: string, replicas: number, options?: WaitOptions & { standbys?: number }): Promise<void> {
+    await run(this.#native, "scale", [name, replicas, options?.standbys], options);
+  }
+
+  /** Leaves out the event that {@link show} has as `crashes_at`. */
+  async skip(name: string, event: number, options?: WaitOptions): Promise<void> {
+    await run(this.#native, "skip", [name, event], options);
+  }
+
+  /** Lets the mesh choose the node of a daemon again, after {@link move}. */
+  async unpin(name: string, options?: WaitOptions): Promise<void> {
+    await run(this.#native, "unpin", [name], options);
   }
 
   /** Starts a daemon that was stopped, where it left off. */

@@ -28,6 +28,7 @@ export interface NativeObject {
 
 interface Bridge {
   engine(): NativeObject;
+  buses(): NativeObject;
   cancel(number: number): void;
   answer(call: number, result: string): void;
   fail(call: number, className: string, message: string, code: string): void;
@@ -137,6 +138,9 @@ const bridge = load().connect(deliver, make);
 
 /** The object where everything begins. @internal */
 export const engine = bridge.engine();
+
+/** The object that starts event buses. @internal */
+export const buses = bridge.buses();
 
 function incoming(number: number): Incoming {
   const call: Incoming = {

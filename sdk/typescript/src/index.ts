@@ -13,6 +13,7 @@
 
 export { DoNotRetry, Interrupted, RunAgain, type Interruption, type JobContext, type JobFunction } from "./attempt.js";
 export { Blobs, type PutOptions } from "./blobs.js";
+export { Bus, type BusFilter, type BusOptions, type BusPage, type BusStats } from "./bus.js";
 export { type CallOptions, Client, Duplex, Upload } from "./client.js";
 export { Cluster, type ConnectOptions, type LockOptions, type SetOptions } from "./cluster.js";
 export { type Daemon, type DaemonOptions, Daemons, type DaemonStatus } from "./daemons.js";
@@ -34,9 +35,11 @@ export { Lease, Lock } from "./lock.js";
 export { Log, type ReadOptions } from "./log.js";
 export { Node, start, type StartOptions } from "./node.js";
 export { type ListOptions, Memories, type MemoryOptions, Tasks } from "./notes.js";
+export { type AggregatorGroup, Aggregators, type CommandOptions, Operator } from "./operators.js";
 export { type DequeueOptions, type EnqueueOptions, type MessagesOptions, Queue, type QueueStatus } from "./queue.js";
 export {
   Blob,
+  BusEvent,
   Change,
   Committed,
   Entry,

@@ -7,6 +7,7 @@ import { engine, type NativeObject, now, run } from "./engine.js";
 import { InvalidArgument } from "./errors.js";
 import { Log } from "./log.js";
 import { Memories, Tasks } from "./notes.js";
+import { Aggregators, Operator } from "./operators.js";
 import type { Event, Member, Offer } from "./records.js";
 import { descriptions, type Handler, serveFunction, Service } from "./serving.js";
 import { type Stream, stream } from "./stream.js";
@@ -206,6 +207,16 @@ export class Node implements AsyncDisposable {
   /** The daemons of the mesh: programs with a state, which move between nodes. */
   get daemons(): Daemons {
     return new Daemons(now(this.#native, "daemons"));
+  }
+
+  /** The summaries of subnets, through the aggregator that prints this address with `--print-bootstrap`. */
+  async aggregators(address: string, options?: WaitOptions): Promise<Aggregators> {
+    return new Aggregators(await run(this.#native, "aggregators", [address], options));
+  }
+
+  /** The commands of operators, signed by an identity. `program` is `net-mesh`, if `PATH` lacks it. */
+  operator(options: { identity?: string; program?: Path } = {}): Operator {
+    return new Operator(now(this.#native, "operator", options.identity, pathOf(options.program)));
   }
 
   /** Delivers what was published, then leaves the mesh. Without effect on a closed node. */

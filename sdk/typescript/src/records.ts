@@ -32,6 +32,24 @@ export class Event extends Data {
   }
 }
 
+/** An event of a bus. */
+export class BusEvent extends Data {
+  constructor(
+    readonly data: Buffer,
+    readonly shard: number,
+    /** Its number in this shard. */
+    readonly sequence: number,
+    /** When the bus took it. */
+    readonly time: Date,
+  ) {
+    super();
+  }
+
+  get text(): string {
+    return this.data.toString();
+  }
+}
+
 /** A key of the cluster and what it holds. */
 export class Entry extends Data {
   constructor(

@@ -47,3 +47,9 @@ export function seconds(ms: number | undefined): number | undefined {
 export function pathOf(path: Path | undefined): string | undefined {
   return path instanceof URL ? fileURLToPath(path) : path;
 }
+
+/** Options as JSON text, with the names that the engine has: `drainFor` becomes `drain_for`. @internal */
+export function optionsJson({ signal: _, ...options }: WaitOptions & Record<string, unknown>): string {
+  const renamed = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return toJson(Object.fromEntries(Object.entries(options).map(([name, value]) => [renamed(name), value])));
+}

@@ -68,6 +68,8 @@ export async function background(command, args, ready) {
     throw new Error(`${command} ended: ${said}`);
   }
   return {
+    /** What it has printed until it was ready. */
+    said,
     /** Its exit code. */
     ended,
     signal: (name) => child.kill(name),

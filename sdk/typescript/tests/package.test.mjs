@@ -35,6 +35,7 @@ test("the programs of the README run", async () => {
   });
   const expected = {
     hello: "Hello, Ann!\ntoo slow\n",
+    orders: "3\n",
     sensors: "sensors/temperature 21.5\n",
     store: "0 tea\nBuy milk\nremember the milk\n",
     guests: "Ann is number 1\n",

@@ -13,7 +13,9 @@
 """
 
 from ._aio import (
+    Aggregators,
     Blobs,
+    Bus,
     Client,
     Cluster,
     Daemons,
@@ -24,6 +26,7 @@ from ._aio import (
     Log,
     Memories,
     Node,
+    Operator,
     Queue,
     Service,
     Stream,
@@ -39,6 +42,8 @@ from ._serving import caller, describe, takes_stream
 from ._tools import Tool, tool
 from ._types import (
     Blob,
+    BusEvent,
+    BusPage,
     CallFailed,
     Change,
     Closed,
@@ -69,8 +74,12 @@ from ._types import (
 from ._worker import Worker
 
 __all__ = [
+    "Aggregators",
     "Blob",
     "Blobs",
+    "Bus",
+    "BusEvent",
+    "BusPage",
     "CallFailed",
     "Change",
     "Client",
@@ -106,6 +115,7 @@ __all__ = [
     "Node",
     "NotFound",
     "Offer",
+    "Operator",
     "Queue",
     "RunAgain",
     "Service",

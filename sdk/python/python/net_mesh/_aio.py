@@ -26,7 +26,9 @@ from typing import (
 )
 
 from . import _native
+from ._aio_bus import Bus as Bus
 from ._aio_jobs import Job as Job, Jobs as Jobs
+from ._aio_operators import Aggregators as Aggregators, Operator as Operator
 from ._async_help import Lock, Opening, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
@@ -268,6 +270,14 @@ class Node:
     def daemons(self) -> Daemons:
         """The daemons of the mesh: programs with a state, which move between nodes."""
         return Daemons(now(self._native.call("daemons")))
+
+    async def aggregators(self, address: str) -> Aggregators:
+        """The summaries of subnets, through the aggregator that prints this address with ``--print-bootstrap``."""
+        return Aggregators(await self._native.call("aggregators", address))
+
+    def operator(self, identity: Optional[str] = None, *, program: Optional[_Path] = None) -> Operator:
+        """The commands of operators, signed by an identity. ``program`` is ``net-mesh``, if ``PATH`` lacks it."""
+        return Operator(now(self._native.call("operator", identity, program and os.fspath(program))))
 
     async def close(self) -> None:
         """Delivers what was published, then leaves the mesh. Without effect on a closed node."""
@@ -588,14 +598,42 @@ class Daemons:
         inputs: Sequence[str],
         output: Optional[str] = None,
         requires: Optional[str] = None,
+        replicas: Optional[int] = None,
+        standbys: Optional[int] = None,
+        key: Optional[str] = None,
     ) -> None:
         """Creates a daemon that reads the logs ``inputs`` and writes to the log ``output``. If there is one with the
         same settings, it continues.
 
         ``program`` is ``native:KIND`` for a kind that programs host, or the hash of a blob with a WebAssembly module.
-        ``requires`` says what its node must have, as a question for :meth:`Node.find`.
+        ``requires`` says what its node must have, as a question for :meth:`Node.find`. ``replicas`` share the events;
+        events with equal values in the JSON field ``key`` go to the same replica. ``standbys`` keep the state ready.
         """
-        await self._native.call("run", name, program, inputs, output, requires)
+        await self._native.call("run", name, program, inputs, output, requires, replicas, standbys, key)
+
+    async def fork(self, parent: str, name: str, *, program: Optional[str] = None, output: Optional[str] = None) -> None:
+        """Starts a new daemon with the present state and the inputs of ``parent``."""
+        await self._native.call("fork", parent, name, program, output)
+
+    async def lineage(self, name: str) -> List[Dict[str, Any]]:
+        """The ancestors of a fork, its parent first. An ancestor whose proof fails has a ``fault``."""
+        return await self._native.call("lineage", name)  # type: ignore[no-any-return]
+
+    async def why(self, name: str) -> Dict[str, Any]:
+        """The ``reason`` why a daemon runs where it does, and the scores of the ``nodes``."""
+        return await self._native.call("why", name)  # type: ignore[no-any-return]
+
+    async def scale(self, name: str, replicas: int, *, standbys: Optional[int] = None) -> None:
+        """Begins to change the number of replicas."""
+        await self._native.call("scale", name, replicas, standbys)
+
+    async def skip(self, name: str, event: int) -> None:
+        """Leaves out the event that :meth:`show` has as ``crashes_at``."""
+        await self._native.call("skip", name, event)
+
+    async def unpin(self, name: str) -> None:
+        """Lets the mesh choose the node of a daemon again, after :meth:`move`."""
+        await self._native.call("unpin", name)
 
     async def start(self, name: str) -> None:
         """Starts a daemon that was stopped, where it left off."""
@@ -618,7 +656,7 @@ class Daemons:
         await self._native.call("remove", name)
 
     async def show(self, name: str) -> Dict[str, Any]:
-        """How a daemon is: its host, its phase, how far it has read."""
+        """How a daemon is: its host, its phase, how far it has read, and its ``lag`` if that is known."""
         return await self._native.call("show", name)  # type: ignore[no-any-return]
 
     async def list(self) -> List[Dict[str, Any]]:
@@ -712,6 +750,10 @@ class Cluster:
     def jobs(self) -> Jobs:
         """The jobs of the cluster: submit them, wait for their results, and list them."""
         return Jobs(now(self._native.call("jobs")))
+
+    def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
+        """The commands of operators, signed with a key file. ``program`` is ``aspen-cli``, if ``PATH`` lacks it."""
+        return Operator(now(self._native.call("operator", key and os.fspath(key), program and os.fspath(program))))
 
     async def close(self) -> None:
         """Ends the connection. Everything that waits for an answer fails."""

@@ -19,6 +19,12 @@ class Payloads:
     """Values as the bytes that they travel as, for an operation that takes many."""
 
     def __init__(self, values: Iterable[Any]) -> None: ...
+    @staticmethod
+    def packed(values: Iterable[Any]) -> Payloads:
+        """The same as one buffer for the event bus."""
+
+def buses() -> Object:
+    """The object that starts event buses."""
 
 def engine() -> Object:
     """The object where everything begins."""

@@ -277,6 +277,34 @@ class InputEvent(_InputEvent, _Readable):
     __slots__ = ()
 
 
+class _BusEvent(NamedTuple):
+    data: bytes
+    shard: int
+    #: Its number in this shard.
+    sequence: int
+    #: When the bus took it, in seconds since 1970.
+    time: float
+
+
+class BusEvent(_BusEvent, _Readable):
+    """An event of a bus."""
+
+    __slots__ = ()
+
+
+class BusPage(NamedTuple):
+    """What a consumer of a bus gets."""
+
+    events: List[BusEvent]
+    #: Where the next poll continues. You can store it.
+    cursor: str
+    has_more: bool
+    #: Events that were deleted before you read them.
+    missing: int
+    #: Why shards could not be read. Their events come later.
+    faults: List[str]
+
+
 class Task(NamedTuple):
     """Something to do."""
 

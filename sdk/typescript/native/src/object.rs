@@ -36,6 +36,12 @@ impl Bridge {
         NativeObject { object: self.0.engine(), courier: self.0.clone() }
     }
 
+    /// The object that starts event buses.
+    #[napi]
+    pub fn buses(&self) -> NativeObject {
+        NativeObject { object: Arc::new(net_sdk_bus::Buses), courier: self.0.clone() }
+    }
+
     /// Gives up an operation by its number.
     #[napi]
     pub fn cancel(&self, number: u32) {

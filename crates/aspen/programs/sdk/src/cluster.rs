@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use aspen_api::cluster::GetMembers;
 use aspen_api::kv::{Item, KeyValue, Lifetime, ReadKey, ScanKeys};
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision};
+use aspen_api::{
+    ApiError, ClusterTicket, ErrorCode, Key, KeyValueStore, LeaseId, Prefix, Revision, SecretText,
+};
 use aspen_blobs::{Hold, large};
 use aspen_client::{Client, ClientOptions, Pages, Target, token_from};
 use aspen_roster::Program;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
-use net_sdk::{Error, ErrorKind, Node, WeakNode};
+use net_sdk::{Error, ErrorKind, Node, Operator, WeakNode};
 use net_types::{Guard, lock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -43,6 +45,14 @@ struct Inner {
     /// Leases that languages hold: they end when they are revoked or the connection is closed.
     leases: Mutex<BTreeMap<u64, Arc<Lease>>>,
     nodes: Mutex<Vec<WeakNode>>,
+    login: Login,
+}
+
+/// What `aspen-cli` needs to reach the same cluster with the same rights.
+struct Login {
+    given: Option<String>,
+    ticket: ClusterTicket,
+    token: Option<SecretText>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -117,7 +127,13 @@ impl Cluster {
             (ticket.map(str::to_owned), find_cluster(ticket)?);
         let token = setting(token, "ASPEN_TOKEN").map(|given| token_from(&given));
         let token = token.transpose().map_err(|error| invalid(format!("token: {error}")))?;
-        let token = token.or(of_login).map(|token| token.record().clone());
+        let token = token.or(of_login);
+        let login = Login {
+            given: given.clone(),
+            ticket: ticket.clone(),
+            token: token.as_ref().map(|token| token.to_text()),
+        };
+        let token = token.map(|token| token.record().clone());
         let options = ClientOptions { token, ..ClientOptions::default() };
         let client = Client::connect(&ticket, options).map_err(invalid)?;
         client.follow_ticket(&ticket, move || Some(find_cluster(given.as_deref()).ok()?.ticket));
@@ -130,6 +146,7 @@ impl Cluster {
                 closing: Mutex::default(),
                 leases: Mutex::default(),
                 nodes: Mutex::default(),
+                login,
             }),
         };
         let asked = cluster.client().send_within(GetMembers { asker: None }, CONNECT_TIME).await;
@@ -162,6 +179,24 @@ impl Cluster {
         nodes.retain(|node| node.upgrade().is_some());
         nodes.push(node.downgrade());
         Ok(node)
+    }
+
+    /// Runs `aspen-cli` with the token of this connection. `key` is the file with the key of an operator.
+    pub(crate) fn operator(&self, key: Option<String>, program: Option<String>) -> Operator {
+        let Login { given, ticket, token } = &self.inner.login;
+        // The ticket may be newer by now, and the user may have switched to another cluster.
+        let newer = find_cluster(given.as_deref())
+            .ok()
+            .filter(|it| it.ticket.cluster_id == ticket.cluster_id);
+        let ticket = newer.map_or_else(|| ticket.to_text(), |it| it.ticket.to_text());
+        let mut environment = vec![
+            ("ASPEN_TICKET", Some(ticket.expose().to_owned())),
+            ("ASPEN_TOKEN", token.as_ref().map(|token| token.expose().to_owned())),
+            ("ASPEN_CONTEXT", None),
+        ];
+        environment.extend(key.map(|key| ("ASPEN_OPERATOR_KEY", Some(key))));
+        let program = program.unwrap_or_else(|| "aspen-cli".to_owned());
+        Operator { program, options: Vec::new(), environment, health: ["cluster", "health"] }
     }
 
     pub(crate) fn client(&self) -> &Client {

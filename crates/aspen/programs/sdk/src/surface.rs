@@ -128,6 +128,7 @@ operations! {
         };
         queue(name: String) => kv.queue(&name).map(Arc::new);
         node() => kv.node().await.map(Arc::new);
+        operator(key: Option<String>, program: Option<String>) => Ok(Arc::new(kv.operator(key, program)));
         jobs() => Ok(Arc::new(Jobs(Cluster::clone(&kv))));
         close() => {
             kv.close().await;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use net_daemon::{DaemonError, Event, MeshDaemon, Outputs};
-use net_daemons::{DaemonInfo, Daemons, DaemonsError, Factory, NewDaemon};
+use net_daemons::{DaemonInfo, Daemons, DaemonsError, Factory, NewDaemon, NewFork};
 use net_node::NodeId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -141,16 +141,32 @@ impl OpenDaemons {
         }
     }
 
-    /// A daemon as JSON, with the identities of its nodes in place of their numbers.
-    fn shown(&self, daemon: &DaemonInfo) -> serde_json::Value {
+    /// Finds the identities of nodes by their numbers.
+    fn identities(&self) -> impl Fn(u64) -> String {
         let offers = self.0.mesh().map(net_node::MeshNode::offers).unwrap_or_default();
-        let identity = |node: u64| {
+        move |node| {
             let known = offers.iter().find(|(id, _)| id.0 == node);
             known.map_or_else(|| node.to_string(), |(_, known)| known.entity.to_string())
-        };
+        }
+    }
+
+    async fn why(&self, name: &str) -> Result<Json, Error> {
+        let found = self.daemons().await?.why(name).await?;
+        let (mut shown, identity) = (serde_json::json!(found), self.identities());
+        shown["host"] = found.host.map(&identity).into();
+        for (at, score) in found.nodes.iter().enumerate() {
+            shown["nodes"][at]["node"] = identity(score.node).into();
+            shown["nodes"][at]["points"] = score.has_answered.then(|| score.points()).into();
+        }
+        Ok(Json::from(&shown))
+    }
+
+    /// A daemon as JSON, with the identities of its nodes in place of their numbers.
+    fn shown(&self, daemon: &DaemonInfo) -> serde_json::Value {
+        let identity = self.identities();
         let mut shown = serde_json::to_value(daemon).unwrap_or_default();
         for (field, node) in [("host", daemon.host), ("target", daemon.target)] {
-            shown[field] = node.map(identity).into();
+            shown[field] = node.map(&identity).into();
         }
         shown
     }
@@ -175,9 +191,26 @@ operations! {
             inputs: Vec<String>,
             output: Option<String>,
             requires: Option<String>,
+            replicas: Option<u32>,
+            standbys: Option<u32>,
+            key: Option<String>,
         ) => {
-            own.run(&name, NewDaemon { program, inputs, output, requires, ..NewDaemon::default() }).await
+            let (replicas, standbys) = (replicas.unwrap_or_default(), standbys.unwrap_or_default());
+            own.run(&name, NewDaemon { program, inputs, output, requires, replicas, standbys, key }).await
         };
+        fork(parent: String, name: String, program: Option<String>, output: Option<String>) => {
+            own.daemons().await?.fork(&name, NewFork { parent, program, output }).await.map_err(Error::from)
+        };
+        lineage(name: String) => {
+            let ancestors = own.daemons().await?.lineage(&name).await?;
+            Ok(Json::from(&serde_json::json!(ancestors)))
+        };
+        why(name: String) => own.why(&name).await;
+        scale(name: String, replicas: u32, standbys: Option<u32>) => {
+            own.daemons().await?.scale(&name, replicas, standbys).await.map_err(Error::from)
+        };
+        skip(name: String, event: u64) => own.daemons().await?.skip(&name, event).await.map_err(Error::from);
+        unpin(name: String) => own.daemons().await?.unpin(&name).await.map_err(Error::from);
         start(name: String) => {
             own.daemons().await?.start(&name).await?;
             Ok(())

@@ -9,6 +9,7 @@
 //! Invariants: dropping a future cancels its work and loses nothing; an operation on a closed node fails with
 //! [`ErrorKind::Closed`]; code of the application never runs in the node's own turn.
 
+mod aggregators;
 mod blobs;
 mod calls;
 mod daemons;
@@ -22,6 +23,7 @@ mod mesh;
 mod neighbours;
 mod node;
 mod object;
+mod operator;
 mod owned;
 mod serving;
 mod streaming;
@@ -41,6 +43,7 @@ pub use node::{Node, Refusal, StartOptions, WeakNode, close_all};
 #[doc(hidden)]
 pub use object::{Arguments, refused, unknown};
 pub use object::{Class, Function, Listed, Object, Operation, Work};
+pub use operator::Operator;
 pub use owned::owned;
-pub use surface::surface;
+pub use surface::{OPERATOR_CLASSES, surface};
 pub use value::{Argument, Json, Record, Value};

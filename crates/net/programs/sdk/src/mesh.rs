@@ -1,7 +1,7 @@
 //! Who is in the mesh, and what each node can do.
 
 use net_node::caps::{CapabilitySet, Predicate};
-use net_node::{EntityId, OfferError};
+use net_node::{EntityId, NodeId, OfferError};
 
 use crate::{Error, ErrorKind, Json, Node, record};
 
@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Joins the mesh of a node by its address, `IDENTITY@HOST:PORT`, and keeps a session with it.
-    pub async fn connect(&self, address: &str) -> Result<(), Error> {
+    pub async fn connect(&self, address: &str) -> Result<NodeId, Error> {
         let parsed = address.split_once('@');
         let parsed = parsed.and_then(|(id, place)| Some((id.parse::<EntityId>().ok()?, place)));
         let (entity, place) =
@@ -70,12 +70,21 @@ impl Node {
             })?;
         let mesh = self.full_mesh()?;
         mesh.add_peer_at(entity, place.to_owned());
-        let has_session = mesh.until(|mesh| mesh.has_session(entity.node_id()).then_some(()));
-        let connected = tokio::time::timeout(crate::neighbours::CONNECT_TIME, has_session);
-        connected.await.map_err(|_| {
+        let peer = entity.node_id();
+        let has_session = mesh.until(|mesh| mesh.has_session(peer).then_some(()));
+        let connected = tokio::select! {
+            connected = tokio::time::timeout(crate::neighbours::CONNECT_TIME, has_session) => connected,
+            () = mesh.keep_session(peer) => return Err(Error::closed()),
+        };
+        connected.map_err(|_| {
             Error::new(ErrorKind::Unavailable, format!("the node at {place} does not answer"))
                 .with_hint("Check the address, and that both nodes have the same mesh secret")
-        })
+        })?;
+        if self.kept().peers.insert(peer) {
+            let mesh = mesh.clone();
+            tokio::spawn(async move { mesh.keep_session(peer).await });
+        }
+        Ok(peer)
     }
 
     /// The nodes of the mesh that this one knows, itself included.

@@ -3,7 +3,7 @@
 //! Invariants: a node ends with [`Node::close`], or when it and all that was made from it are dropped; its
 //! events are delivered, as far as subscribers answer, before it ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use net_db::NetDb;
 use net_host::machine::{Claim, Machine, MachineError, Profile, new_seed};
 use net_host::{Host, HostError, HostOptions};
 use net_mesh_tools::MeshTools;
-use net_node::{EntityId, EntityKeypair, MeshConfig, MeshNode};
+use net_node::{EntityId, EntityKeypair, MeshConfig, MeshNode, NodeId};
 use net_redex::{Logs, StorageOptions};
 use net_types::{Guard, lock};
 use tokio::runtime::Handle;
@@ -63,6 +63,8 @@ impl Task {
 pub(crate) struct Kept {
     last: u64,
     work: BTreeMap<u64, Task>,
+    /// Nodes that the program has connected to. A task keeps the session with each.
+    pub(crate) peers: BTreeSet<NodeId>,
 }
 
 impl Kept {

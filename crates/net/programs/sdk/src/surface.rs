@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream;
 
+use crate::aggregators::Aggregators;
 use crate::blobs::OpenBlobs;
 use crate::daemons::OpenDaemons;
 use crate::logs::{OpenLog, OpenMemories, OpenTasks};
@@ -13,7 +14,7 @@ use crate::serving::Serving;
 use crate::streaming::{Sender, Uploading};
 use crate::{
     Blob, Class, Client, Error, Event, Function, InputEvent, Items, Json, Listed, LogEvent, Member,
-    Memory, Node, Offer, Record, Subscription, Task, Value, operations, record,
+    Memory, Node, Offer, Operator, Record, Subscription, Task, Value, operations, record,
 };
 
 record! {
@@ -42,7 +43,7 @@ operations! {
     "Node": Node as node {
         identity() => Ok(node.identity());
         address() => node.address();
-        connect(address: String) => node.connect(&address).await;
+        connect(address: String) => node.connect(&address).await.map(drop);
         members() => node.members();
 
         publish(channel: String, event: Bytes) => node.publish(&channel, &event).await;
@@ -101,12 +102,20 @@ operations! {
         host_daemons(kinds: Vec<(String, Arc<dyn Function>)>) => node.host_daemons(kinds);
         daemons() => node.daemons().map(Arc::new);
 
+        aggregators(address: String) => node.aggregators(&address).await.map(Arc::new);
+        operator(identity: Option<String>, program: Option<String>) => {
+            node.operator(identity, program).map(Arc::new)
+        };
+
         close() => {
             node.close().await;
             Ok(())
         };
     }
 }
+
+/// Classes for operators. The packages for Python and TypeScript have them.
+pub const OPERATOR_CLASSES: [&Class; 2] = [Operator::CLASS, Aggregators::CLASS];
 
 /// The classes of this crate that languages see, and the records with their fields.
 pub fn surface() -> (Vec<&'static Class>, Vec<(&'static str, &'static [&'static str])>) {

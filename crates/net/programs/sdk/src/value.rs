@@ -206,7 +206,7 @@ impl From<&serde_json::Value> for Json {
 
 impl Json {
     /// Its value.
-    pub(crate) fn parse<T: serde::de::DeserializeOwned>(&self) -> Result<T, Error> {
+    pub fn parse<T: serde::de::DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.0).map_err(|error| {
             Error::new(ErrorKind::InvalidArgument, format!("invalid JSON: {error}"))
         })
@@ -231,6 +231,7 @@ macro_rules! argument {
 
 argument! {
     bool, "true or false": Value::Bool(value) => Some(value);
+    u32, "a whole number of 32 bits": Value::Int(value) => u32::try_from(value).ok();
     u64, "a whole number from 0 on": Value::Int(value) => u64::try_from(value).ok();
     usize, "a whole number from 0 on": Value::Int(value) => usize::try_from(value).ok();
     i64, "a whole number": Value::Int(value) => Some(value);

@@ -25,6 +25,18 @@ fn the_list_of_operations_is_up_to_date() {
     let entry = all["classes"]["Cluster"].as_object_mut().unwrap().remove("jobs").unwrap();
     jobs["classes"]["Cluster"] = json!({ "jobs": entry });
     all["jobs"] = jobs;
+    all["bus"] = described((net_sdk_bus::CLASSES.into(), Vec::new()));
+    all["operators"] = described((net_sdk::OPERATOR_CLASSES.into(), Vec::new()));
+    for (class, names) in [
+        ("Node", "aggregators operator"),
+        ("Cluster", "operator"),
+        ("Daemons", "fork lineage scale skip unpin why"),
+    ] {
+        for name in names.split(' ') {
+            let entry = all["classes"][class].as_object_mut().unwrap().remove(name).unwrap();
+            all["operators"]["classes"][class][name] = entry;
+        }
+    }
     let text = serde_json::to_string_pretty(&all);
     let text = text.unwrap() + "\n";
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../sdk/vectors/surface.json");

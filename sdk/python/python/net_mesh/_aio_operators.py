@@ -1,0 +1,101 @@
+"""The classes for asyncio.
+
+``_blocking_operators.py`` is made of this file by ``sdk/python/make-blocking``: what is written here works in both.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Dict, Optional, Union
+
+from . import _aio, _native
+from ._json import to_json
+
+
+class Operator:
+    """The commands of operators. It runs ``net-mesh`` or ``aspen-cli``, and returns what they print with ``--json``.
+
+    Options are those of the command: ``drain_for="30s"`` is ``--drain-for 30s``, and ``for_`` is ``--for``. With
+    ``preview=True``, a command returns what it would affect, and changes nothing.
+    """
+
+    def __init__(self, native: _native.Object) -> None:
+        self._native = native
+
+    async def run(self, /, *words: Union[str, int], **options: Any) -> Any:
+        """Runs any command, such as ``run("daemon", "why", "resize")``, and returns its last result."""
+        return await self._native.call("run", [str(word) for word in words], to_json(options))
+
+    def stream(self, /, *words: Union[str, int], **options: Any) -> _aio.Stream[Any]:
+        """Runs a command with many results, such as ``stream("daemon", "logs", "resize", follow=True)``."""
+        return _aio.Stream(self._native.call("stream", [str(word) for word in words], to_json(options)))
+
+    async def health(self) -> Dict[str, Any]:
+        """The verdict about all nodes and data: its ``status`` and its ``faults``."""
+        return await self._native.call("health")  # type: ignore[no-any-return]
+
+    async def overview(self) -> Any:
+        """The nodes, daemons, logs and failures that the deck shows."""
+        return await self.run("deck")
+
+    def audit(self, *, who: Optional[str] = None, follow: bool = False) -> _aio.Stream[Dict[str, Any]]:
+        """Who did what. With ``follow``, it waits for more."""
+        return self.stream("audit", who=who, follow=follow)
+
+    async def cordon(self, node: str, **options: Any) -> Any:
+        """Gives a node nothing new."""
+        return await self.run("admin", "cordon", node=str(node), yes=True, **options)
+
+    async def uncordon(self, node: str, **options: Any) -> Any:
+        """Ends a cordon or a drain."""
+        return await self.run("admin", "uncordon", node=str(node), yes=True, **options)
+
+    async def drain(self, node: str, **options: Any) -> Any:
+        """Moves all daemons off a node, and cordons it."""
+        return await self.run("admin", "drain", node=str(node), yes=True, **options)
+
+    async def enter_maintenance(self, node: str, **options: Any) -> Any:
+        """Prepares a node for a repair, and returns once you can stop it."""
+        return await self.run("admin", "enter-maintenance", node=str(node), yes=True, **options)
+
+    async def exit_maintenance(self, node: str, **options: Any) -> Any:
+        """Ends a maintenance."""
+        return await self.run("admin", "exit-maintenance", node=str(node), yes=True, **options)
+
+    async def freeze(self, reason: str, **options: Any) -> Any:
+        """Stops all moves and repairs. If a second operator must sign, the result has the ``id`` for :meth:`sign`."""
+        return await self.run("ice", "freeze", reason=reason, yes=True, **options)
+
+    async def thaw(self, **options: Any) -> Any:
+        """Ends a freeze."""
+        return await self.run("ice", "thaw", yes=True, **options)
+
+    async def sign(self, id: str, **options: Any) -> Any:
+        """Signs the command of another operator. ``run("ice", "ls")`` lists the commands that wait."""
+        return await self.run("ice", "sign", id, yes=True, **options)
+
+
+class Aggregators:
+    """The summaries of subnets. For changes, the aggregators must list this node's identity as an operator."""
+
+    def __init__(self, native: _native.Object) -> None:
+        self._native = native
+
+    async def list(self) -> Any:
+        """The ``groups``, and how many other aggregators are ``refused``."""
+        return await self._native.call("list")
+
+    async def show(self, group: str) -> Any:
+        """The latest summary of a group: its ``values``, and its time ``at`` in Unix milliseconds."""
+        return await self._native.call("show", group)
+
+    async def create(self, group: str, template: str, *, replicas: int = 1) -> Any:
+        """Creates a group from a template in the settings of the aggregators."""
+        return await self._native.call("create", group, template, replicas)
+
+    async def scale(self, group: str, replicas: int) -> Any:
+        """Changes the number of aggregators of a group."""
+        return await self._native.call("scale", group, replicas)
+
+    async def remove(self, group: str) -> None:
+        """Removes a group."""
+        await self._native.call("remove", group)

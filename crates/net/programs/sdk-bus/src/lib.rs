@@ -105,7 +105,7 @@ impl OpenBus {
                 None => return Ok(accepted),
                 Some(IngestError::Backpressure) if !self.waits => return Ok(accepted),
                 Some(IngestError::Backpressure | IngestError::Unrouted) => {
-                    tokio::time::sleep(FULL_PAUSE).await
+                    tokio::time::sleep(FULL_PAUSE).await;
                 }
                 Some(IngestError::NotConnected) => return Err(closed()),
                 Some(error) => return Err(invalid(error)),

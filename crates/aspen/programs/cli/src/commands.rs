@@ -208,7 +208,6 @@ pub(crate) enum OfCluster {
     #[command(after_help = "\
 Examples:
   aspen-cli top
-  aspen-cli top --interval 10s
   aspen-cli top --once | grep SILENT
   aspen-cli --json top | jq .writes_per_second")]
     Top(TopArguments),

@@ -86,17 +86,10 @@ pub(crate) fn collector(page: String) -> Box<dyn Collector> {
     collect("process", move |out| {
         let texts = [("version", env!("CARGO_PKG_VERSION")), ("page", &*page)];
         out.info("aspen_node_info", "The program, and its status page.", &texts);
-        if let Some(bytes) = memory_bytes() {
+        if let Some(bytes) = net_host::activity::memory_bytes() {
             out.gauge("process_resident_memory_bytes", "Memory of the process.", bytes as f64);
         }
     })
-}
-
-/// The memory of this process, where Linux tells it.
-fn memory_bytes() -> Option<u64> {
-    let pages = fs::read_to_string("/proc/self/statm").ok()?;
-    let resident: u64 = pages.split(' ').nth(1)?.parse().ok()?;
-    Some(resident * rustix::param::page_size() as u64)
 }
 
 /// Why tags that stand for what is found cannot be told, if they cannot.

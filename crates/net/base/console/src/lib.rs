@@ -1,10 +1,9 @@
-//! What programs for people share: logs on stderr ([`start_logs`]), how far work is ([`watch`]), a terminal
-//! that is drawn again and again ([`Screen`]), tables ([`Table`]), numbers with their units, completions
+//! What programs for people share: logs on stderr ([`start_logs`]), how far work is ([`watch`]),
+//! tables ([`Table`]), numbers with their units, completions
 //! ([`completions`]) and man pages ([`write_man_pages`]).
 
 mod manual;
 mod progress;
-mod screen;
 mod table;
 mod units;
 
@@ -19,7 +18,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 pub use manual::{Shell, completions, write_man_pages};
 pub use progress::{Countdown, watch};
-pub use screen::Screen;
 pub use table::Table;
 pub use units::{Number, age, size};
 

@@ -47,7 +47,7 @@ pub(crate) fn replica(group: &str, index: u32) -> String {
 }
 
 /// The group and the index of a replica, as its name says them.
-pub(crate) fn group_of(name: &str) -> (&str, u32) {
+pub fn group_of(name: &str) -> (&str, u32) {
     let parts = name.rsplit_once('/');
     let parsed = parts.and_then(|(group, index)| Some((group, index.parse::<u32>().ok()?)));
     // No other spelling of the number names the same replica.

@@ -56,6 +56,7 @@ pub use access::{Admission, Intent};
 pub use client::{Daemons, history_of, is_chained, line_of};
 pub use dependence::Dependence;
 pub use forks::Ancestor;
+pub use group::group_of;
 pub use interventions::Interventions;
 pub use net_wasm::run_compiler;
 pub use node::Factory;

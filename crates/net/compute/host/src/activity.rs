@@ -10,11 +10,12 @@
 mod gather;
 pub mod limits;
 mod recent;
+mod usage;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
-use net_daemons::{DaemonHost, DaemonInfo};
+use net_daemons::{Avoided, DaemonHost, DaemonInfo};
 use net_disk::{Disk, FsDisk};
 use net_health::{Question, Verdict};
 use net_node::{CallContext, MeshNode, NodeId, RpcFailure, ServeError, Served, Status};
@@ -25,6 +26,8 @@ use serde::{Deserialize, Serialize};
 use self::gather::Gather;
 use self::limits::{MAX_SHOWN_INPUTS, MAX_TEXT_BYTES, OVERVIEW_TIME};
 use crate::health::{HEALTH, Monitor, REPORT, VERDICT};
+
+pub use usage::{DaemonUsage, Usage, memory_bytes};
 
 /// The service that nodes ask each other by.
 const ACTIVITY: &str = "net.activity";
@@ -50,6 +53,8 @@ pub struct DaemonRow {
     pub reason: Option<String>,
     /// The logs that it reads, the first ones if there are many.
     pub inputs: Vec<String>,
+    /// Further inputs.
+    pub more_inputs: u64,
     /// The log that it writes.
     pub output: Option<String>,
     /// Events of all inputs that it has passed.
@@ -138,6 +143,10 @@ pub struct Activity {
     pub service_until_ms: Option<u64>,
     /// Present while nothing may change.
     pub frozen: Option<Frozen>,
+    /// The resources that the node and its daemons use.
+    pub usage: Usage,
+    /// Its avoid list.
+    pub avoided: Vec<Avoided>,
 }
 
 /// A node, as another one knows it.
@@ -150,6 +159,10 @@ pub struct NodeRow {
     pub machine: Option<String>,
     /// Microseconds to it and back, if it was reached.
     pub round_trip_us: Option<u64>,
+    /// Its subnet, such as `1.2`, while the mesh knows the node.
+    pub subnet: Option<String>,
+    /// Its 12 nearest direct peers, each with the round trip in microseconds that it has announced last.
+    pub neighbours: Vec<(u64, u64)>,
     /// The newest answer, if there is one.
     pub activity: Option<Activity>,
     /// Milliseconds since that answer.
@@ -263,6 +276,7 @@ impl From<&DaemonInfo> for DaemonRow {
                 .take(MAX_SHOWN_INPUTS)
                 .map(|log| short(log))
                 .collect(),
+            more_inputs: daemon.settings.inputs.len().saturating_sub(MAX_SHOWN_INPUTS) as u64,
             output: daemon.settings.output.as_deref().map(short),
             read: daemon.read.iter().fold(0, |sum, next| sum.saturating_add(*next)),
             written: daemon.output_at,
@@ -328,6 +342,8 @@ impl Activity {
         self.more_logs += self.logs.len().saturating_sub(rows) as u64;
         self.daemons.truncate(rows);
         self.logs.truncate(rows);
+        self.usage.daemons.truncate(rows);
+        self.avoided.truncate(actions);
         self.actions.truncate(actions);
     }
 
@@ -354,7 +370,10 @@ impl Parts {
         logs.sort_by(|a, b| (a.is_healthy(), &a.name).cmp(&(b.is_healthy(), &b.name)));
         let actions = self.reconciler.actions();
         let disk = FsDisk::existing(&self.folder).and_then(|disk| disk.usage()).ok();
+        let host = net_types::lock(&self.daemons).upgrade();
         let mut activity = Activity {
+            usage: Usage::measure(host.as_deref()),
+            avoided: host.map(|host| host.avoided()).unwrap_or_default(),
             logs,
             actions: actions.iter().rev().map(ActionRow::from).collect(),
             disk_bytes: disk.map_or(0, |disk| disk.total_bytes),

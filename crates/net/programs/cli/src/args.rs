@@ -166,7 +166,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: DaemonCommand,
     },
-    /// Show the whole mesh on one screen: nodes, daemons, logs, failures and actions
+    /// Watch the whole mesh on one screen. Keys stop, scale, move and drain
     #[command(after_help = "\
 Press ? for the keys.
 

@@ -130,6 +130,7 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
                     | Command::Ice { .. }
                     | Command::Operator { .. }
                     | Command::Audit(_)
+                    | Command::Deck
                     | Command::Ping(_)
                     | Command::Bench(_)
                     | Command::Rpc { command: RpcCommand::Call(_) | RpcCommand::Stream(_) }
@@ -149,6 +150,7 @@ async fn run(cli: &Cli, printer: &Printer) -> Result<(), Failure> {
                     | Command::Ice { .. }
                     | Command::Operator { .. }
                     | Command::Audit(_)
+                    | Command::Deck
             );
             let is_named = takes_part && !signs && cli.identity.is_some();
             let is_operator = is_named || matches!(command, Command::Aggregator { .. });
@@ -216,7 +218,10 @@ async fn ask(
         Command::Chain { command } => chain::run(paths, mesh, command, printer).await,
         Command::Blob { command } => blobs::run(mesh, command, printer).await,
         Command::Daemon { command } => daemons::run(mesh, command, printer).await,
-        Command::Deck => deck::run(mesh, "net-mesh", printer).await,
+        Command::Deck => {
+            let source = deck::MeshSource { mesh, signer: &paths.signer()? };
+            deck::run(mesh, &source, deck::Model::new("net-mesh", &[]), printer).await
+        }
         Command::Admin { command } => {
             admin::run(mesh, &paths.signer()?, subject, command, printer).await
         }

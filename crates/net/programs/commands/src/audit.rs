@@ -133,8 +133,8 @@ fn order_words(order: &Order, printer: &Printer) -> String {
     }
 }
 
-/// One line of the audit, and the same as JSON.
-fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
+/// An entry in words, and why it was refused.
+fn describe(entry: &Applied, printer: &Printer) -> (Deed, Option<String>) {
     let by = match &entry.by {
         by if entry.holder.is_some() => by.with_holder(entry.holder.as_deref()),
         Author::Operator(name) => name.clone(),
@@ -150,6 +150,41 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
         Verdict::Waiting => ("waiting", None),
         Verdict::Refused(refusal) => ("refused", Some(refusal.to_string())),
     };
+    (Deed { at_ms: entry.at.0, by, what, effect }, reason)
+}
+
+/// Reads all entries that the mesh has kept.
+pub(crate) async fn history(
+    mesh: &Mesh,
+    printer: &Printer,
+    mut each: impl FnMut(Deed),
+) -> Result<(), Failure> {
+    let (mut log, mut notes) = open(mesh).await?;
+    log.audit(notes.as_mut().ok(), |entry| {
+        let (mut deed, reason) = describe(&entry, printer);
+        deed.what.extend(reason.map(|reason| format!(": {reason}")));
+        each(deed);
+    })
+    .await?;
+    notes.map(drop)
+}
+
+/// The commands can be shown even if the notes cannot be read.
+async fn open(mesh: &Mesh) -> Result<(AdminLog, Result<Notes, Failure>), Failure> {
+    let logs = mesh.logs();
+    let (log, notes) = tokio::join!(
+        AdminLog::open(mesh.admin_key, &logs, mesh.timeout),
+        Notes::open(&logs, mesh.timeout)
+    );
+    Ok((
+        log.map_err(|error| unavailable(ADMIN_LOG, error))?,
+        notes.map_err(|error| unavailable(NOTES_LOG, error)),
+    ))
+}
+
+/// One line of the audit, and the same as JSON.
+fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
+    let (Deed { by, what, effect, .. }, reason) = describe(entry, printer);
     let at = clock(entry.at);
     let because = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let text = one_line(&format!("{at}  {by}  {what}  [{effect}{because}]"));
@@ -250,15 +285,8 @@ pub async fn run(
     printer: &Printer,
 ) -> Result<(), Failure> {
     let work = async {
-        let logs = mesh.logs();
-        let (log, notes, first) = tokio::join!(
-            AdminLog::open(mesh.admin_key, &logs, mesh.timeout),
-            Notes::open(&logs, mesh.timeout),
-            deeds()
-        );
-        let mut log = log.map_err(|error| unavailable(ADMIN_LOG, error))?;
-        // The commands are shown even if the notes cannot be read.
-        let mut notes = notes.map_err(|error| unavailable(NOTES_LOG, error));
+        let (opened, first) = tokio::join!(open(mesh), deeds());
+        let (mut log, mut notes) = opened?;
         let mut out =
             Output { options, printer, deeds: first?.into(), is_empty: true, is_read: Ok(true) };
         log.audit(notes.as_mut().ok(), |entry| out.entry(&entry)).await?;

@@ -19,6 +19,7 @@ use crate::input::unreadable;
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};
 
 pub use args::{DaemonCommand, ForkDaemon, RunDaemon};
+pub(crate) use explain::obstacles;
 
 const COLUMNS: &[Column] = &[
     ("NAME", "name"),

@@ -1,32 +1,65 @@
 //! `deck`: the whole mesh on one screen.
 
+mod lists;
+mod operations;
+
 use std::io::{IsTerminal, stdout};
 
-use net_daemons::{DaemonInfo, Daemons, history_of, line_of};
-use net_deck::{Detail, Model, Source, to_json};
+use net_daemons::{history_of, line_of};
+use net_deck::to_json;
+use net_health::Names;
 use net_host::activity::{Overview, overview};
-use net_node::{MeshNode, RpcError, Status};
-use net_redex::{Gate, Logs, Position, Report};
+use net_node::{RpcError, Status};
+use net_redex::{Position, Report};
 use tokio::sync::mpsc;
 
+use crate::operators::Signer;
 use crate::{Exit, Failure, Mesh, Printer, stop_signals};
+
+pub use lists::{audit, blobs};
+pub use net_daemons::DaemonInfo;
+pub use net_deck::{
+    Cell, Column, Detail, List, Model, Operation, Query, Request, Source, Tone, View,
+};
+pub use operations::operate;
 
 /// Events of a daemon's history that are searched for what it said last.
 const SEARCHED_EVENTS: u64 = 2_000;
 
 /// The mesh as the node that is asked sees it.
-#[derive(Clone)]
-struct Asked {
-    node: MeshNode,
-    gate: Gate,
-    daemons: Daemons,
-    logs: Logs,
+pub struct MeshSource<'m> {
+    /// The way into the mesh.
+    pub mesh: &'m Mesh,
+    /// The keys that sign a drain.
+    pub signer: &'m Signer,
 }
 
-impl Source for Asked {
+impl MeshSource<'_> {
+    async fn printer(&self) -> Printer {
+        Printer::new(false).names(Names::of_machines(&self.mesh.machines().await))
+    }
+}
+
+impl Source for MeshSource<'_> {
+    async fn list(&self, query: &Query) -> Result<List, String> {
+        let printer = self.printer().await;
+        let list = match query.view {
+            View::Blobs => blobs(&self.mesh.blobs, query, &printer).await,
+            View::Audit => audit(self.mesh, Vec::new(), query, &printer).await,
+            view => return Err(format!("the mesh has no list {view:?}")),
+        };
+        list.map_err(|failure| printer.explain(failure).message)
+    }
+
+    async fn operate(&self, request: &Request) -> Result<Vec<String>, String> {
+        operate(self.mesh, self.signer, request, &self.printer().await)
+            .await
+            .map_err(|failure| failure.message)
+    }
+
     async fn overview(&self) -> Result<Overview, String> {
-        let node = self.gate.node();
-        overview(&self.node, node).await.map_err(|error| match error {
+        let node = self.mesh.gate.node();
+        overview(&self.mesh.node, node).await.map_err(|error| match error {
             RpcError::Timeout | RpcError::Transport | RpcError::NoRoute(_) => {
                 format!("is the node {node} running?")
             }
@@ -35,15 +68,16 @@ impl Source for Asked {
     }
 
     async fn daemon(&self, name: &str) -> Result<DaemonInfo, String> {
-        self.daemons.show(name).await.map_err(|error| error.to_string())
+        self.mesh.daemons().show(name).await.map_err(|error| error.to_string())
     }
 
     async fn log(&self, id: &str) -> Result<Report, String> {
-        self.logs.status(id).await.map_err(|error| error.to_string())
+        self.mesh.logs().status(id).await.map_err(|error| error.to_string())
     }
 
     async fn follow(&self, daemon: &str, said: mpsc::Sender<Detail>) -> Result<(), String> {
-        let log = self.logs.open(&history_of(daemon)).await.map_err(|error| error.to_string())?;
+        let log =
+            self.mesh.logs().open(&history_of(daemon)).await.map_err(|error| error.to_string())?;
         let mut events = log.tail(Position::Last(SEARCHED_EVENTS));
         while let Some(event) = events.next().await {
             let event = event.map_err(|error| error.to_string())?;
@@ -57,11 +91,15 @@ impl Source for Asked {
     }
 }
 
-/// Shows the mesh until the user quits, or prints it once as JSON. `program` is the name of this program.
-pub async fn run(mesh: &Mesh, program: &'static str, printer: &Printer) -> Result<(), Failure> {
-    let (node, gate) = (mesh.node.clone(), mesh.gate.clone());
-    let asked = Asked { node, gate, daemons: mesh.daemons(), logs: mesh.logs() };
-    let first = overview(&asked.node, asked.gate.node()).await.map_err(|error| match error {
+/// Shows the mesh until the user quits, or prints it once as JSON. The first answer comes before the screen, so
+/// that a refusal is an error of the command.
+pub async fn run(
+    mesh: &Mesh,
+    source: &impl Source,
+    mut model: Model,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let first = overview(&mesh.node, mesh.gate.node()).await.map_err(|error| match error {
         RpcError::ServerError { status: Status::NOT_FOUND, .. } => {
             let text =
                 "the node is too old to show the mesh. Upgrade it, or choose another with --node";
@@ -69,16 +107,21 @@ pub async fn run(mesh: &Mesh, program: &'static str, printer: &Printer) -> Resul
         }
         error => error.into(),
     })?;
-    if printer.is_json() {
-        let mut model = Model::new(program);
-        model.update(0, Ok(first));
-        return printer.record(&to_json(&model));
+    model.update(net_clock::now().0, Ok(first));
+    match printer.is_json() {
+        true => printer.record(&to_json(&model)),
+        false => show(source, model).await,
     }
+}
+
+/// Shows a model until the user quits.
+pub async fn show(source: &impl Source, model: Model) -> Result<(), Failure> {
     if !stdout().is_terminal() {
-        let text = format!("the deck needs a terminal. For scripts, use: {program} --json deck");
+        let text =
+            format!("the deck needs a terminal. For scripts, use: {} --json deck", model.program);
         return Err(Failure::usage(text));
     }
     let mut signals = stop_signals()?;
-    let shown = net_deck::run(asked, program, async move { signals.recv().await });
+    let shown = net_deck::run(source, model, async move { signals.recv().await });
     shown.await.map_err(|error| Failure::other(format!("cannot use the terminal: {error}")))
 }

@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex};
 
 use indicatif::HumanBytes;
 use net_health::Names;
 use net_node::NodeId;
-use net_types::visible;
+use net_types::{lock, visible};
 use serde_json::{Value, json};
 
 use crate::Failure;
@@ -53,12 +54,20 @@ pub struct Printer {
     /// Whether people see ids beside names.
     is_verbose: bool,
     names: Names,
+    /// Takes records, tables and notes while the deck has the terminal.
+    recorded: Option<Arc<Mutex<String>>>,
 }
 
 impl Printer {
     /// Prints text, or JSON.
     pub fn new(is_json: bool) -> Self {
-        Self { is_json, is_quiet: false, is_verbose: false, names: Names::default() }
+        Self {
+            is_json,
+            is_quiet: false,
+            is_verbose: false,
+            names: Names::default(),
+            recorded: None,
+        }
     }
 
     /// Prints no notes if `is_quiet`.
@@ -75,6 +84,24 @@ impl Printer {
     /// beside `node`, `leader_machine` beside `leader`.
     pub fn names(self, names: Names) -> Self {
         Self { names, ..self }
+    }
+
+    /// Keeps the text of records, tables and notes for [`Self::recorded`].
+    pub(crate) fn recording(self) -> Self {
+        Self { is_json: false, recorded: Some(Arc::default()), ..self }
+    }
+
+    pub(crate) fn recorded(&self) -> Vec<String> {
+        self.recorded
+            .as_ref()
+            .map(|text| lock(text).lines().map(str::to_owned).collect())
+            .unwrap_or_default()
+    }
+
+    fn write(&self, text: &str) -> Result<bool, Failure> {
+        let Some(recorded) = &self.recorded else { return write_text(text) };
+        lock(recorded).push_str(text);
+        Ok(true)
     }
 
     /// The name of the node whose id a text is.
@@ -155,7 +182,7 @@ impl Printer {
         let fields = value.as_object().into_iter().flatten();
         let rows: Vec<_> = fields.map(|(key, value)| row(key, &self.named(value))).collect();
         let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-        write_text(
+        self.write(
             &rows.iter().fold(String::new(), |text, (name, value)| {
                 format!("{text}{name:width$}  {value}\n")
             }),
@@ -187,7 +214,7 @@ impl Printer {
             text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
             text.push('\n');
         }
-        write_text(&text).map(drop)
+        self.write(&text).map(drop)
     }
 
     /// One of a series: its bytes and a newline, or a document in a line. Returns false when what reads stdout
@@ -210,7 +237,9 @@ impl Printer {
 
     /// Something beside the result.
     pub fn note(&self, text: &str) {
-        if !self.is_json && !self.is_quiet {
+        if let Some(recorded) = &self.recorded {
+            lock(recorded).push_str(&(self.renamed(text) + "\n"));
+        } else if !self.is_json && !self.is_quiet {
             say(&self.renamed(text));
         }
     }

@@ -13,7 +13,7 @@ fn id(node: u64) -> String {
     NodeId(node).to_string()
 }
 
-/// All that the lists show.
+/// The lists that the overview fills.
 pub fn to_json(model: &Model) -> Value {
     let mesh = &model.mesh;
     let failures = model.failures.iter().map(|failure| {
@@ -25,7 +25,7 @@ pub fn to_json(model: &Model) -> Value {
             json!({ "reason": frozen.reason, "by": frozen.by, "until_ms": frozen.until_ms })
         }),
         "nodes": nodes(mesh),
-        "daemons": daemons(mesh),
+        "daemons": daemons(model),
         "logs": logs(mesh),
         "failures": failures.collect::<Value>(),
         "actions": actions(mesh),
@@ -38,12 +38,18 @@ fn nodes(mesh: &Mesh) -> Value {
         let activity = node.row.activity.as_ref();
         // The age is a number of its own.
         let (state, _) = state(node.state);
+        let peers = node.row.neighbours.iter();
+        let peers = peers.map(|(peer, us)| json!({ "node": id(*peer), "round_trip_us": us }));
         json!({
             "node": id(node.id),
             "machine": node.row.machine,
             "state": state.split(' ').next(),
             "silent_ms": node.row.fault.as_ref().map(|_| node.row.age_ms),
             "round_trip_us": node.row.round_trip_us,
+            "subnet": node.row.subnet,
+            "peers": peers.collect::<Value>(),
+            "cpu_ms": node.current().and_then(|activity| activity.usage.cpu_ms),
+            "memory_bytes": node.current().and_then(|activity| activity.usage.memory_bytes),
             "daemons": node.daemons,
             "leads": node.leads,
             "disk_bytes": activity.map(|activity| activity.disk_bytes),
@@ -53,8 +59,9 @@ fn nodes(mesh: &Mesh) -> Value {
     nodes.collect()
 }
 
-fn daemons(mesh: &Mesh) -> Value {
-    let daemons = mesh.daemons.iter().map(|daemon| {
+fn daemons(model: &Model) -> Value {
+    let daemons = model.mesh.daemons.iter().map(|daemon| {
+        let usage = model.rates.usage(daemon);
         json!({
             "name": daemon.name,
             "state": daemon.phase,
@@ -64,6 +71,8 @@ fn daemons(mesh: &Mesh) -> Value {
             "output": daemon.output,
             "events_read": daemon.read,
             "events_written": daemon.written,
+            "lag": model.rates.lag(daemon),
+            "millicores": usage.map(|usage| usage.millicores),
             "reason": daemon.reason,
         })
     });

@@ -2,8 +2,10 @@
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
+use crate::dialog::Dialog;
 use crate::limits::MAX_FILTER_CHARS;
-use crate::model::{Model, View};
+use crate::list::Sort;
+use crate::model::Model;
 use crate::page;
 
 /// What the terminal has to do for a key.
@@ -17,7 +19,7 @@ pub enum Leave {
 
 /// The keys, for the help page.
 pub(crate) const HELP: &[(&str, &str)] = &[
-    ("1 to 5", "nodes, daemons, logs, failures, actions; also n d l f a, and Tab"),
+    ("Tab, ← →", "next or previous tab; the key of a tab is before its name"),
     ("↑ ↓ or k j", "select a row, or scroll a page"),
     ("PageUp, PageDown", "a screen up or down"),
     ("g, G", "first or last row"),
@@ -25,6 +27,10 @@ pub(crate) const HELP: &[(&str, &str)] = &[
     ("Esc", "back; without a page, remove the filter"),
     ("/", "show only rows with these words, such as: crash db-2"),
     ("/ daemon/", "among the logs: those that the mesh keeps for its daemons"),
+    ("o, O", "order by the next column, also a hidden column; reverse"),
+    ("s", "stop or start a daemon. This and the next keys ask first"),
+    ("r, m", "change the replicas of a daemon; move it"),
+    ("d, u", "drain a node; uncordon it"),
     ("q, Ctrl-C", "quit; Ctrl-Z stops until you type fg"),
 ];
 
@@ -49,12 +55,6 @@ fn movement(code: KeyCode, page: usize) -> Option<Move> {
     })
 }
 
-fn view(code: KeyCode) -> Option<View> {
-    let KeyCode::Char(key) = code else { return None };
-    let at = "12345".find(key).or_else(|| "ndlfa".find(key))?;
-    View::ALL.get(at).copied()
-}
-
 /// Handles a key.
 pub fn press(model: &mut Model, key: KeyEvent) -> Option<Leave> {
     if key.kind == KeyEventKind::Release {
@@ -77,19 +77,35 @@ pub fn press(model: &mut Model, key: KeyEvent) -> Option<Leave> {
         model.has_help = false;
         return (key.code == KeyCode::Char('q')).then_some(Leave::Quit);
     }
-    if model.is_typing {
+    if let Some(dialog) = model.dialog.take() {
+        model.dialog = dialog.press(key.code, model.width);
+    } else if model.is_typing {
         type_filter(model, key.code);
-        return None;
+    } else if key.code == KeyCode::Char('q') {
+        return Some(Leave::Quit);
+    } else if let Some((view, _)) =
+        model.tabs.iter().find(|(view, _)| key.code == KeyCode::Char(view.label().0))
+    {
+        model.show(*view);
+    } else {
+        browse(model, key.code);
     }
-    if let Some(view) = view(key.code) {
-        model.show(view);
-        return None;
-    }
-    match key.code {
-        KeyCode::Char('q') => return Some(Leave::Quit),
+    None
+}
+
+fn browse(model: &mut Model, code: KeyCode) {
+    match code {
+        KeyCode::Char(key @ ('s' | 'r' | 'm' | 'd' | 'u')) => {
+            model.dialog = Dialog::open(model, key);
+        }
+        KeyCode::Char(key @ ('o' | 'O'))
+            if model.page.is_none() && model.shown.columns.len() > 1 =>
+        {
+            order(model, key == 'O');
+        }
         KeyCode::Char('?') => model.has_help = true,
         KeyCode::Tab | KeyCode::Right => turn(model, 1),
-        KeyCode::BackTab | KeyCode::Left => turn(model, View::ALL.len() - 1),
+        KeyCode::BackTab | KeyCode::Left => turn(model, model.tabs.len() - 1),
         KeyCode::Esc | KeyCode::Backspace if model.page.is_some() => model.page = None,
         KeyCode::Esc => {
             model.list_mut().filter.clear();
@@ -101,18 +117,31 @@ pub fn press(model: &mut Model, key: KeyEvent) -> Option<Leave> {
             model.is_typing = true;
         }
         code => {
-            let lines = if model.page.is_some() { 1 } else { model.view.row_lines() };
+            let lines = if model.page.is_some() { 1 } else { model.view().row_lines() };
             if let Some(movement) = movement(code, (model.height / lines).max(1)) {
                 go(model, movement);
             }
         }
     }
-    None
+}
+
+/// Sorts by the next column, large numbers first. After the last column the list has its own order again.
+fn order(model: &mut Model, is_reversed: bool) {
+    let by = |column: usize| {
+        Some(Sort { column, is_descending: model.shown.columns.get(column)?.is_number })
+    };
+    let last = model.list().sort;
+    model.list_mut().sort = match is_reversed {
+        true => last.or(by(0)).map(|sort| Sort { is_descending: !sort.is_descending, ..sort }),
+        false => by(last.map_or(0, |sort| sort.column + 1)),
+    };
+    model.refresh();
+    model.select(0);
 }
 
 /// Shows the list so many places to the right.
 fn turn(model: &mut Model, by: usize) {
-    model.show(View::ALL[(model.view as usize + by) % View::ALL.len()]);
+    model.show(model.tabs[(model.tab + by) % model.tabs.len()].0);
 }
 
 fn type_filter(model: &mut Model, code: KeyCode) {
@@ -145,7 +174,7 @@ fn go(model: &mut Model, movement: Move) {
         Move::First => 0,
         Move::Last => last,
     };
-    let (at, rows) = (model.list().at, model.rows.len());
+    let (at, rows) = (model.list().at, model.shown.rows.len());
     if model.page.is_none() {
         return model.select(to(at, rows.saturating_sub(1)));
     }

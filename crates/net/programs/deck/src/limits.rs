@@ -18,3 +18,13 @@ pub const DETAIL_INTERVAL: Duration = Duration::from_secs(2);
 pub const FRAME_INTERVAL: Duration = Duration::from_millis(250);
 /// Keys that wait to be handled.
 pub const MAX_WAITING_KEYS: usize = 64;
+/// Answers that wait to be shown.
+pub const MAX_WAITING_NEWS: usize = 64;
+/// Rows of a list that a program supplies.
+pub const MAX_LIST_ROWS: usize = 1_000;
+/// Time for such a list. After it, the screen marks its rows as old.
+pub const LIST_TIME: Duration = Duration::from_secs(15);
+/// The pause after a list, as a multiple of the time that it took: an open deck must not keep nodes busy.
+pub const LIST_PAUSE_FACTOR: u32 = 3;
+/// Nodes that have a column in the map. A filter chooses others.
+pub const MAX_MAP_COLUMNS: usize = 40;

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use net_host::activity::{ActionRow, DaemonRow, Frozen, LogRow, NodeRow, Overview};
+use net_daemons::Avoided;
+use net_host::activity::{ActionRow, Activity, DaemonRow, Frozen, LogRow, NodeRow, Overview};
 use net_types::NodeId;
 
 use crate::limits::MAX_KNOWN_NAMES;
@@ -21,6 +22,8 @@ pub(crate) enum State {
     Asked,
     /// Its version does not say what it does.
     Outdated,
+    /// It gets no daemons for a while, because it was slow or has failed.
+    Avoided,
     Cordoned,
     Maintenance,
     /// It does not answer, and for how many milliseconds.
@@ -46,6 +49,13 @@ pub(crate) struct Node {
     pub(crate) daemons: usize,
     /// Logs that it leads.
     pub(crate) leads: usize,
+}
+
+impl Node {
+    /// Its answer, unless that is old.
+    pub(crate) fn current(&self) -> Option<&Activity> {
+        self.row.activity.as_ref().filter(|_| self.row.fault.is_none())
+    }
 }
 
 /// A log, and the node that leads it.
@@ -74,6 +84,8 @@ pub(crate) struct Mesh {
     /// With their nodes, the newest first.
     pub(crate) actions: Vec<(u64, ActionRow)>,
     pub(crate) frozen: Option<Frozen>,
+    /// The avoid lists of all nodes.
+    pub(crate) avoided: BTreeMap<u64, Avoided>,
     /// Nodes, daemons and logs that the answer had no room for.
     pub(crate) more: [u64; 3],
     labels: BTreeMap<u64, String>,
@@ -123,6 +135,7 @@ impl Mesh {
             mesh.actions.extend(activity.actions.iter().map(|action| (row.node, action.clone())));
             if row.fault.is_none() {
                 mesh.frozen = mesh.frozen.or(activity.frozen.clone());
+                mesh.avoided.extend(activity.avoided.iter().map(|it| (it.node, it.clone())));
             }
         }
         mesh.daemons = daemons.into_values().map(|(_, daemon)| daemon).collect();
@@ -162,7 +175,11 @@ impl Mesh {
         let rows = rows.into_iter().map(|row| (state_of(&row), row)).chain(gone);
         let nodes = rows.map(|(state, row)| Node {
             id: row.node,
-            state,
+            state: if state == State::Ok && self.avoided.contains_key(&row.node) {
+                State::Avoided
+            } else {
+                state
+            },
             daemons: hosted.get(&row.node).copied().unwrap_or_default(),
             leads: led.get(&row.node).copied().unwrap_or_default(),
             row,

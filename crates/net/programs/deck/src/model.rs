@@ -10,54 +10,20 @@ use net_health::Status;
 use net_host::activity::Overview;
 use net_redex::Report;
 
+use crate::dialog::Dialog;
 use crate::failures::{Failure, failures};
 use crate::limits::{MAX_LINE_CHARS, MAX_SAID_LINES};
+use crate::list::{List, Query, Sort};
 use crate::mesh::Mesh;
-use crate::rows::{Row, rows};
+use crate::rates::Rates;
 use crate::text::clean;
+use crate::{View, rows};
 
 /// Lines that are always there: the state of the mesh, the names of the lists, titles, and what keys do.
 pub(crate) const FRAME_LINES: usize = 4;
 
-/// A list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum View {
-    /// Machines.
-    Nodes,
-    /// Programs that live on the mesh.
-    Daemons,
-    /// Logs with their replicas.
-    Logs,
-    /// What is wrong now.
-    Failures,
-    /// What nodes did by themselves.
-    Actions,
-}
-
-impl View {
-    /// All of them, in the order of their keys.
-    pub const ALL: [Self; 5] =
-        [Self::Nodes, Self::Daemons, Self::Logs, Self::Failures, Self::Actions];
-
-    /// Its name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Nodes => "Nodes",
-            Self::Daemons => "Daemons",
-            Self::Logs => "Logs",
-            Self::Failures => "Failures",
-            Self::Actions => "Actions",
-        }
-    }
-
-    /// Lines that a row takes.
-    pub(crate) fn row_lines(self) -> usize {
-        if self == Self::Failures { 2 } else { 1 }
-    }
-}
-
 /// Tells a thing from all others.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Id {
     /// A node, by its id.
     Node(u64),
@@ -69,6 +35,8 @@ pub enum Id {
     Action(u64, u64),
     /// One of the failures of a thing.
     Failure(Box<Id>, usize),
+    /// A row of another list, by its key.
+    Entry(String),
 }
 
 /// What only the page of a thing needs.
@@ -88,6 +56,7 @@ pub enum Detail {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listing {
     pub(crate) filter: String,
+    pub(crate) sort: Option<Sort>,
     /// The selected row. Without one, the first row is selected.
     selected: Option<Id>,
     /// Where it was.
@@ -113,8 +82,10 @@ pub(crate) struct Page {
 /// The state of the screen.
 #[derive(Clone, Debug)]
 pub struct Model {
-    pub(crate) program: &'static str,
+    /// The name of the program.
+    pub program: &'static str,
     pub(crate) mesh: Mesh,
+    pub(crate) rates: Rates,
     pub(crate) failures: Vec<Failure>,
     pub(crate) status: Status,
     /// Now, and when the newest answer came, in Unix milliseconds.
@@ -122,13 +93,18 @@ pub struct Model {
     pub(crate) heard_ms: Option<u64>,
     /// Why there is no newer answer.
     pub(crate) fault: Option<String>,
-    pub(crate) view: View,
-    pub(crate) lists: [Listing; 5],
-    /// The rows of the present list.
-    pub(crate) rows: Vec<Row>,
+    pub(crate) tabs: Vec<(View, Listing)>,
+    /// The index of the open tab.
+    pub(crate) tab: usize,
+    /// Its rows as the source has supplied them, and why there are no newer rows.
+    pub(crate) supplied: Option<List>,
+    pub(crate) supply_fault: Option<String>,
+    /// Its rows, filtered and sorted.
+    pub(crate) shown: List,
     /// How many there are without the filter.
     pub(crate) all_rows: usize,
     pub(crate) page: Option<Page>,
+    pub(crate) dialog: Option<Dialog>,
     pub(crate) is_typing: bool,
     pub(crate) has_help: bool,
     /// Columns of the screen, and its lines for a list or a page.
@@ -138,8 +114,8 @@ pub struct Model {
 }
 
 impl Model {
-    /// An empty screen of a program, whose name is in the commands that it shows.
-    pub fn new(program: &'static str) -> Self {
+    /// An empty screen of a program, whose name is in the commands that it shows, with its own tabs.
+    pub fn new(program: &'static str, extra: &[View]) -> Self {
         Self {
             program,
             mesh: Mesh::default(),
@@ -148,9 +124,17 @@ impl Model {
             now_ms: 0,
             heard_ms: None,
             fault: None,
-            view: View::Nodes,
-            lists: Default::default(),
-            rows: Vec::new(),
+            rates: Rates::default(),
+            tabs: View::STANDARD
+                .iter()
+                .chain(extra)
+                .map(|view| (*view, Listing::default()))
+                .collect(),
+            tab: 0,
+            supplied: None,
+            supply_fault: None,
+            shown: List::default(),
+            dialog: None,
             all_rows: 0,
             page: None,
             is_typing: false,
@@ -169,6 +153,7 @@ impl Model {
                 let (verdict, asked) = (std::mem::take(&mut overview.verdict), overview.asked);
                 self.mesh = Mesh::new(overview, &mut self.names);
                 self.mesh.adopt_names(&verdict);
+                self.rates = self.rates.after(&self.mesh);
                 self.failures = failures(&self.mesh, &verdict, asked, self.program);
                 self.status = verdict.status;
                 (self.heard_ms, self.fault) = (Some(now_ms), None);
@@ -198,7 +183,7 @@ impl Model {
     /// Notes the time, which ages depend on.
     pub fn tick(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
-        if self.view == View::Actions {
+        if self.view() == View::Actions {
             self.refresh();
         }
     }
@@ -208,25 +193,54 @@ impl Model {
         self.page.as_ref().map(|page| &page.of)
     }
 
+    /// The thing that keys act on.
+    pub(crate) fn subject(&self) -> Option<&Id> {
+        self.open().or_else(|| Some(&self.shown.rows.get(self.list().at)?.id))
+    }
+
+    /// The list that the source is to supply.
+    pub fn query(&self) -> Option<Query> {
+        let (view, width) = (self.view(), self.width.saturating_sub(2));
+        view.is_supplied().then(|| Query { view, filter: self.list().filter.clone(), width })
+    }
+
+    /// Takes the answer to the query. After a failure, the former rows stay and are marked as old.
+    pub fn fill(&mut self, answer: Result<List, String>) {
+        match answer {
+            Ok(list) => (self.supplied, self.supply_fault) = (Some(list), None),
+            Err(fault) => self.supply_fault = Some(clean(&fault)),
+        }
+        self.refresh();
+    }
+
+    pub(crate) fn view(&self) -> View {
+        self.tabs[self.tab].0
+    }
+
     pub(crate) fn list(&self) -> &Listing {
-        &self.lists[self.view as usize]
+        &self.tabs[self.tab].1
     }
 
     pub(crate) fn list_mut(&mut self) -> &mut Listing {
-        &mut self.lists[self.view as usize]
+        &mut self.tabs[self.tab].1
     }
 
     /// Finds the rows of the present list, and its selection among them.
     pub(crate) fn refresh(&mut self) {
-        let mut rows = rows(self, self.view);
-        self.all_rows = rows.iter().filter(|row| !row.is_hidden).count();
+        self.shown = rows::list(self);
+        self.all_rows = self.shown.rows.iter().filter(|row| !row.is_hidden).count();
         let filter = self.list().filter.to_lowercase();
-        rows.retain(|row| row.matches(&filter));
-        self.rows = rows;
-        let list = &self.lists[self.view as usize];
+        self.shown.rows.retain(|row| row.matches(&filter));
+        if let Some(sort) = self.list().sort {
+            self.shown.sort(sort);
+        }
+        if let Some(fault) = &self.supply_fault {
+            self.shown.note = Some(format!("OLD: {fault}"));
+        }
+        let list = self.list();
         let found = match &list.selected {
             None => Some(0),
-            Some(id) => self.rows.iter().position(|row| row.id == *id),
+            Some(id) => self.shown.rows.iter().position(|row| row.id == *id),
         };
         // The next one takes the place of a row that is gone.
         self.select(found.unwrap_or(list.at));
@@ -234,12 +248,15 @@ impl Model {
 
     /// Selects a row, the last one if there are fewer, and scrolls to it.
     pub(crate) fn select(&mut self, at: usize) {
-        let at = at.min(self.rows.len().saturating_sub(1));
-        // At the top of the actions, new ones push the old ones down.
-        let is_fixed = at > 0 || self.view != View::Actions;
-        let selected = self.rows.get(at).filter(|_| is_fixed).map(|row| row.id.clone());
-        let shown = (self.height / self.view.row_lines()).max(1);
-        let last = self.rows.len().saturating_sub(shown);
+        let at = at.min(self.shown.rows.len().saturating_sub(1));
+        // At the top of a history or a ranking, new rows push the old rows down.
+        let is_live =
+            self.view() == View::Actions || self.view().is_supplied() || self.list().sort.is_some();
+        let is_fixed = at > 0 || !is_live;
+        let height = self.height - usize::from(self.shown.note.is_some());
+        let selected = self.shown.rows.get(at).filter(|_| is_fixed).map(|row| row.id.clone());
+        let shown = (height / self.view().row_lines()).max(1);
+        let last = self.shown.rows.len().saturating_sub(shown);
         let list = self.list_mut();
         (list.selected, list.at) = (selected, at);
         list.top = list.top.clamp((at + 1).saturating_sub(shown), at).min(last);
@@ -251,22 +268,28 @@ impl Model {
         self.select(self.list().at);
     }
 
-    /// Shows another list.
-    pub(crate) fn show(&mut self, view: View) {
-        (self.view, self.page, self.is_typing) = (view, None, false);
+    /// Opens a tab, if the deck has it.
+    pub fn show(&mut self, view: View) {
+        let Some(tab) = self.tabs.iter().position(|(other, _)| *other == view) else { return };
+        if tab != self.tab {
+            (self.supplied, self.supply_fault) = (None, None);
+        }
+        (self.tab, self.page, self.is_typing) = (tab, None, false);
         self.refresh();
     }
 
     /// Opens the page of the selected row.
     pub(crate) fn enter(&mut self) {
-        let Some(row) = self.rows.get(self.list().at) else { return };
-        let of = row.about.clone().unwrap_or_else(|| row.id.clone());
+        let Some(row) = self.shown.rows.get(self.list().at) else { return };
+        let of =
+            if let Id::Failure(about, _) = &row.id { Id::clone(about) } else { row.id.clone() };
         let name = match &of {
             Id::Node(node) => self.mesh.name(*node),
             Id::Daemon(name) => name.clone(),
             Id::Log(id) => self.mesh.log(id).map_or(String::new(), |log| log.row.name.clone()),
             Id::Action(node, _) => self.mesh.name(*node),
-            Id::Failure(..) => return,
+            Id::Entry(_) if row.cells.len() > 1 => String::new(),
+            Id::Failure(..) | Id::Entry(_) => return,
         };
         // What a daemon said last is what people look for.
         let top = if matches!(of, Id::Daemon(_)) { None } else { Some(0) };

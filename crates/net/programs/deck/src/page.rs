@@ -5,8 +5,9 @@ use net_daemons::DaemonInfo;
 use net_host::activity::DaemonRow;
 use net_redex::Report;
 
+use crate::list::Tone;
 use crate::model::{Id, Model, Page};
-use crate::rows::{Tone, round_trip, state};
+use crate::rows::{round_trip, state};
 use crate::text::{clean, fill, time_of_day, width, wrap};
 
 /// A line of a page.
@@ -64,9 +65,10 @@ fn sheets(model: &Model, page: &Page) -> (Vec<Line>, Vec<Line>) {
         Id::Daemon(name) => of_daemon(model, page, name, &mut facts, &mut lines),
         Id::Log(id) => of_log(model, page, id, &mut facts, &mut lines),
         Id::Action(node, id) => of_action(model, (*node, *id), &mut facts),
+        Id::Entry(_) => of_entry(model, &page.of, &mut lines),
         Id::Failure(..) => {}
     }
-    if let Some(fault) = &page.fault {
+    if let Some(fault) = page.fault.as_ref().or(model.supply_fault.as_ref()) {
         facts.fact("No answer", fault, Tone::Bad);
     }
     (facts.lines, lines.lines)
@@ -98,6 +100,13 @@ fn of_node(model: &Model, id: u64, facts: &mut Sheet, lines: &mut Sheet) {
     facts.fact("Node id", &net_types::NodeId(id).to_string(), Tone::Plain);
     if let Some(time) = node.row.round_trip_us.filter(|time| *time > 0) {
         facts.fact("Round trip", &round_trip(time), Tone::Plain);
+    }
+    if let Some(avoided) = mesh.avoided.get(&id) {
+        facts.fact(
+            "Avoided",
+            &format!("for {} more: {}", age(avoided.left_ms / 1_000), avoided.reason),
+            Tone::Busy,
+        );
     }
     if let Some(fault) = &node.row.fault {
         facts.fact("No answer", fault, Tone::Bad);
@@ -153,7 +162,7 @@ fn of_daemon(model: &Model, page: &Page, name: &str, facts: &mut Sheet, lines: &
             }
         }
     }
-    if let Some(DaemonInfo { settings, read, output_at, program, .. }) = &page.daemon {
+    if let Some(DaemonInfo { settings, read, output_at, program, lag, .. }) = &page.daemon {
         let inputs = settings.inputs.iter().zip(read.iter().copied().chain(std::iter::repeat(0)));
         let inputs = inputs.map(|(log, next)| format!("{log} from event {}", Number(next)));
         facts.fact("Reads", &inputs.collect::<Vec<_>>().join(", "), Tone::Plain);
@@ -164,6 +173,11 @@ fn of_daemon(model: &Model, page: &Page, name: &str, facts: &mut Sheet, lines: &
                 Tone::Plain,
             );
         }
+        facts.fact(
+            "Lag",
+            &lag.map_or("unknown".to_owned(), |lag| format!("{} events", Number(lag))),
+            Tone::Plain,
+        );
         facts.fact("Program", program, Tone::Plain);
     }
     lines.title("What it says");
@@ -233,5 +247,17 @@ fn of_action(model: &Model, (node, id): (u64, u64), facts: &mut Sheet) {
     facts.fact("Result", &format!("{}{error}", action.outcome), tone);
     if action.attempts > 1 {
         facts.fact("Attempts", &action.attempts.to_string(), Tone::Plain);
+    }
+}
+
+/// All cells of a row, uncut.
+fn of_entry(model: &Model, id: &Id, lines: &mut Sheet) {
+    let Some(row) = model.shown.rows.iter().find(|row| row.id == *id) else {
+        return lines.fact("", "It is no longer in the list.", Tone::Plain);
+    };
+    for (column, cell) in
+        model.shown.columns.iter().zip(&row.cells).filter(|(_, cell)| !cell.text.is_empty())
+    {
+        lines.fact(&column.title, &cell.text, Tone::Plain);
     }
 }

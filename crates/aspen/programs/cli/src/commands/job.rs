@@ -163,7 +163,7 @@ Examples:
     Rm(Selection),
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Filter {
     /// Only jobs with this status.
     #[arg(long, value_parser = named(JobStatus::ALL, JobStatus::name))]
@@ -299,7 +299,11 @@ async fn cancel_all(
 }
 
 /// The newest jobs that pass a filter.
-async fn list(client: &Client, filter: Filter, limit: usize) -> Result<Vec<Job>, Failure> {
+pub(super) async fn list(
+    client: &Client,
+    filter: Filter,
+    limit: usize,
+) -> Result<Vec<Job>, Failure> {
     let Filter { status, job_type, tag } = filter;
     let first = ListJobs { status, job_type, tag, before: None, limit: limit.try_into().ok() };
     let (mut pages, mut jobs) = (client.pages(first), Vec::new());

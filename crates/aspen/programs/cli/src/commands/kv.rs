@@ -3,7 +3,7 @@
 mod delete;
 mod hex;
 mod import;
-mod ranges;
+pub(super) mod ranges;
 mod scan;
 mod show;
 mod transaction;

@@ -5,8 +5,10 @@
 //! everything.
 
 mod blobs;
+pub(super) mod deck;
 mod operators;
 mod programs;
+mod tabs;
 mod wants;
 pub(crate) mod words;
 
@@ -17,14 +19,13 @@ use aspen_api::ErrorCode;
 use aspen_api::cluster::{ClusterMember, GetMembers};
 use aspen_blobs::{ClusterBlobs, Rights};
 use aspen_client::Client;
-use aspen_logs::{ClusterLogs, Intent, is_internal};
+use aspen_logs::{ClusterLogs, is_internal};
 use clap::{Args, Subcommand};
 use net_blobs::Blobs;
 use net_commands::admin::AdminCommand;
 use net_commands::audit::AuditOptions;
 use net_commands::blobs::{BlobCommand, TransferCommand};
 use net_commands::daemons::{DaemonCommand, run as run_daemon};
-use net_commands::deck::run as run_deck;
 use net_commands::ice::IceCommand;
 use net_commands::logs::{LogCommand, run as run_log};
 use net_commands::operators::OperatorCommand;
@@ -67,19 +68,14 @@ pub(crate) enum MeshCommand {
     /// List the running programs that publish, subscribe, serve or call.
     #[command(after_help = "Example:\n  aspen-cli programs")]
     Programs(Globals),
-    /// Show nodes, daemons, logs, failures and actions on one screen.
+    /// Watch everything on one screen. Keys stop, scale, move and drain.
     #[command(after_help = "\
 Press ? for the keys.
 
 Examples:
   aspen-cli deck
   aspen-cli --json deck | jq .failures")]
-    Deck {
-        #[arg(from_global)]
-        json: bool,
-        #[arg(from_global)]
-        timeout: Duration,
-    },
+    Deck(deck::DeckOptions),
     /// Take a node out of service for a repair, and back.
     Admin(OfNode),
     /// In an emergency, stop all moves and repairs.
@@ -118,6 +114,12 @@ pub(crate) struct Globals {
 pub(crate) struct Signed<C: Subcommand> {
     #[command(flatten)]
     shared: Shared<C>,
+    #[command(flatten)]
+    key: OperatorKey,
+}
+
+#[derive(Debug, Args)]
+struct OperatorKey {
     /// Your key file, which signs the command. It is created if it is missing.
     #[arg(long, global = true, value_name = "FILE", env = "ASPEN_OPERATOR_KEY")]
     operator_key: Option<PathBuf>,
@@ -244,12 +246,7 @@ async fn carry_out(
         MeshCommand::Programs(globals) => programs::ls(client, &globals.printer()).await?,
         MeshCommand::Blob(shared) => blobs::run(client, shared).await?,
         MeshCommand::Transfer(shared) => blobs::run_transfer(client, shared).await?,
-        MeshCommand::Deck { json, timeout } => {
-            let logs = ClusterLogs::open(client, vec![Intent::Operate {}]).await?;
-            let mut mesh = Mesh::new(client.node().clone(), logs.gate(), Some(timeout));
-            mesh.admin_key = operators::admin_key(client).await?;
-            run_deck(&mesh, "aspen-cli", &Printer::new(json)).await?;
-        }
+        MeshCommand::Deck(options) => Box::pin(deck::run(client, &options)).await?,
         MeshCommand::Admin(command) => operators::admin(client, command).await?,
         MeshCommand::Ice(command) => operators::ice(client, command).await?,
         MeshCommand::Operator(command) => operators::operator(client, command).await?,

@@ -1,56 +1,49 @@
-//! `top`: how the cluster is, again and again in a terminal. A member makes the report; the status page shows
+//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the status page shows
 //! the same report.
 
-use std::time::Duration;
+use std::io::{IsTerminal, stdout};
 
 use aspen_api::status::{ClusterStatus, Count, GetStatus, MemberStatus};
 use aspen_api::{ApiError, ErrorCode};
 use aspen_client::Client;
 use clap::Args;
-use net_commands::input::parse_time;
-use net_commands::stop_signal;
-use net_console::{Number, Screen, Table, age, size};
+use net_commands::deck::{Column, List, Tone};
+use net_console::{Number, Table, age, size};
 use net_types::visible;
 use serde_json::Value;
 
-use crate::outcome::{Exit, Failure, Outcome, Text};
+use super::mesh::deck::{self, DeckOptions};
+use crate::outcome::{Failure, Outcome, Text};
 
 /// Width of lines that go to a file or another program.
 const WIDTH: usize = 100;
-/// Time for a member to make a report; it waits for silent members meanwhile.
-const PATIENCE: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArguments {
     /// Print the state once and exit. This is the default if stdout is not a terminal, and with --json
     #[arg(long)]
     once: bool,
-    /// Time between two updates
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_time)]
-    interval: Duration,
-    #[arg(from_global)]
-    json: bool,
+    #[command(flatten)]
+    deck: DeckOptions,
 }
 
 pub(super) async fn run(client: &Client, arguments: TopArguments) -> Result<Outcome, Failure> {
     let status = ask(client).await?;
-    let screen = if arguments.once || arguments.json { None } else { open()? };
-    match screen {
-        Some(screen) => watch(client, screen, status, arguments.interval).await,
-        None => {
-            let shown = parse(&status)?;
-            let json = serde_json::from_str(&status).unwrap_or_default();
-            Ok(Outcome::new(json, lines(&shown, WIDTH).join("\n")))
-        }
+    if !arguments.once && !arguments.deck.is_json() && stdout().is_terminal() {
+        Box::pin(deck::top(client, &arguments.deck)).await?;
+        return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
     }
+    let json = serde_json::from_str(&status).unwrap_or_default();
+    Ok(Outcome::new(json, lines(&parse(&status)?, WIDTH).join("\n")))
 }
 
-fn open() -> Result<Option<Screen>, Failure> {
-    Screen::open().map_err(|error| broken(&format!("cannot use the terminal: {error}")))
-}
-
-fn broken(message: &str) -> Failure {
-    Failure { exit: Exit::Failed, code: "OUTPUT_FAILED", message: message.to_owned() }
+/// The tab of the deck.
+pub(super) async fn tab(client: &Client, width: usize) -> Result<List, Failure> {
+    let mut list = List::new(&[Column::text("", 1, 0)]);
+    for (at, line) in lines(&parse(&ask(client).await?)?, width).iter().enumerate() {
+        list.push(at.to_string(), Tone::Plain, [line.into()]);
+    }
+    Ok(list)
 }
 
 /// The report as JSON, with names if the token allows them.
@@ -65,43 +58,7 @@ async fn ask(client: &Client) -> Result<String, ApiError> {
 }
 
 fn parse(json: &str) -> Result<ClusterStatus, Failure> {
-    serde_json::from_str(json).map_err(|error| broken(&format!("invalid answer: {error}")))
-}
-
-/// Draws the state until the process is told to stop.
-async fn watch(
-    client: &Client,
-    mut screen: Screen,
-    first: String,
-    interval: Duration,
-) -> Result<Outcome, Failure> {
-    let show = async {
-        let mut status = parse(&first)?;
-        let mut failure = None;
-        loop {
-            let mut lines = lines(&status, screen.width());
-            if let Some(failure) = failure.take() {
-                lines.insert(0, failure);
-            }
-            let drawn = screen.draw(&lines);
-            drawn.map_err(|error| broken(&format!("cannot write to the terminal: {error}")))?;
-            tokio::time::sleep(interval).await;
-            match tokio::time::timeout(PATIENCE, ask(client)).await {
-                Ok(Ok(answer)) => status = parse(&answer)?,
-                Ok(Err(error)) => {
-                    failure = Some(format!("OLD, since no member answers: {}", error.message));
-                }
-                Err(_) => failure = Some("OLD, since no member answers".to_owned()),
-            }
-        }
-    };
-    tokio::select! {
-        shown = show => shown,
-        stopped = stop_signal() => {
-            stopped?;
-            Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") })
-        }
-    }
+    serde_json::from_str(json).map_err(|error| Failure::other(format!("invalid answer: {error}")))
 }
 
 /// The report in lines of `width` characters, if names are not longer.

@@ -156,6 +156,13 @@ const COMMANDS: &[(&str, i32)] = &[
     ("daemon stop none", NOT_FOUND),
     ("daemon start none", NOT_FOUND),
     ("daemon rm none", NOT_FOUND),
+    ("daemon why none", NOT_FOUND),
+    ("daemon fork none --name n", NOT_FOUND),
+    ("daemon lineage none", NOT_FOUND),
+    ("daemon skip none 1", NOT_FOUND),
+    ("rpc show none.hello", NOT_FOUND),
+    ("programs", 0),
+    ("reservations", 0),
     ("rpc ls", 0),
     ("rpc call none.hello", NOT_FOUND),
     ("rpc stream none.hello", NOT_FOUND),
@@ -164,9 +171,18 @@ const COMMANDS: &[(&str, i32)] = &[
     ("admin drain --node 9", NOT_FOUND),
     ("admin enter-maintenance --node 9", NOT_FOUND),
     ("admin exit-maintenance --node 9", NOT_FOUND),
+    ("admin restart-all-daemons --node 9", NOT_FOUND),
+    ("admin clear-avoid-list --node 9", NOT_FOUND),
+    ("admin drop-replicas --node 9", NOT_FOUND),
+    ("admin invalidate-placement --node 9", NOT_FOUND),
     ("admin ls", 0),
     ("ice freeze --reason r --preview", 0),
     ("ice thaw", 0),
+    ("ice flush-avoid-lists --preview", 0),
+    ("ice force-evict-replica none --from 1", NOT_FOUND),
+    ("ice force-restart-daemon none", NOT_FOUND),
+    ("ice force-cutover none", NOT_FOUND),
+    ("ice kill-migration none", NOT_FOUND),
     ("ice ls", 0),
     ("ice sign none --yes", NOT_FOUND),
     ("operator add a/b --key HASH", USAGE),
@@ -305,8 +321,11 @@ const COMMANDS: &[(&str, i32)] = &[
     ("token revoke-key HASH --yes", NOT_FOUND),
 ];
 
-/// Commands that ask no cluster, or not before they are used, or wait for it without end.
-const OFFLINE: [&str; 16] = [
+/// Commands that ask no cluster, or not before they are used, or wait for it or for other programs.
+const OFFLINE: [&str; 19] = [
+    "pub",
+    "sub",
+    "reserve",
     "context ls",
     "context rm",
     "context use",
@@ -415,7 +434,8 @@ fn listed() -> BTreeSet<String> {
         names.filter(|name| name != "help").collect()
     };
     let in_group = |group: String| match group.as_str() {
-        "audit" | "completions" | "deck" | "login" | "run" | "top" | "whoami" => vec![group],
+        "audit" | "completions" | "deck" | "login" | "programs" | "pub" | "reservations"
+        | "reserve" | "sub" | "run" | "top" | "whoami" => vec![group],
         _ => names(Some(&group)).iter().map(|name| format!("{group} {name}")).collect(),
     };
     names(None).into_iter().flat_map(in_group).collect()

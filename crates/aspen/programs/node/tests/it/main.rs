@@ -64,6 +64,8 @@ mod single;
 mod status;
 mod stolen_key;
 mod tables;
+#[path = "../../../../../net/programs/deck/tests/it/terminal.rs"]
+mod terminal;
 mod three;
 mod token_keys;
 mod tokens;

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` that only asks about the
-/// mesh is another: its list of rights is empty.
+/// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
+/// another: its list of rights is empty.
 const ANY_TOKEN: [(&str, &str); 21] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("GetClusterState", "clients must find the members"),

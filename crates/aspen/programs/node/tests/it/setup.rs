@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod deck;
 mod programs;
 
 use std::fs::{self, File};

@@ -50,8 +50,6 @@ choice! {
         /// Everything, such as moving all daemons away from a member. The token must be one of an
         /// administrator.
         Operate {} = 5,
-        /// Ask the member about the mesh: its nodes, and the services that they offer. Every token allows it.
-        Ask {} = 6,
     }
 }
 
@@ -102,7 +100,7 @@ fn right(want: &Intent) -> Option<Right<'_>> {
         Intent::Write { prefix } => (Role::Write, Scope::Logs, prefix),
         Intent::Remove { prefix } => (Role::Admin, Scope::Logs, prefix),
         Intent::Daemons { prefix } => (Role::Write, Scope::Daemons, prefix),
-        Intent::Operate {} | Intent::Ask {} => return None,
+        Intent::Operate {} => return None,
     };
     // A prefix that is no text needs the right over all names.
     Some(Right::role(role, scope, prefix.as_text().unwrap_or_default()))
@@ -118,7 +116,7 @@ impl Intent {
             Self::Write { prefix } => Self::Write { prefix: lower(prefix) },
             Self::Remove { prefix } => Self::Remove { prefix: lower(prefix) },
             Self::Daemons { prefix } => Self::Daemons { prefix: lower(prefix) },
-            Self::Operate {} | Self::Ask {} => self,
+            Self::Operate {} => self,
         }
     }
 }
@@ -266,7 +264,7 @@ mod tests {
         }
         clients.admit(node, None, vec![Intent::Operate {}]).unwrap();
         assert!(clients.may_use_log(node, Use::Remove, "daemon/counter"));
-        clients.admit(NodeId(2), None, vec![Intent::Ask {}]).unwrap();
+        clients.admit(NodeId(2), None, vec![Intent::Read { prefix: prefix("other") }]).unwrap();
         assert!(clients.may_ask(NodeId(2)) && !clients.may_use_log(NodeId(2), Use::Read, "clicks"));
         assert!(!clients.may_ask(NodeId(3)));
     }

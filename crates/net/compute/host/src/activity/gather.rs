@@ -103,8 +103,13 @@ impl Gather {
         let machines = self.mesh.machines();
         let row = |(id, known): (&NodeId, Known<Activity>)| {
             let member = members.get(id).filter(|member| !member.next_hops.is_empty());
+            let neighbours = members.get(id).into_iter().flat_map(|member| &member.neighbours);
             NodeRow {
                 node: id.0,
+                subnet: members.get(id).map(|member| member.subnet.to_string()),
+                neighbours: neighbours
+                    .map(|(peer, time)| (peer.0, time.as_micros() as u64))
+                    .collect(),
                 machine: machines.get(id).cloned(),
                 round_trip_us: member.map(|member| member.time.as_micros() as u64),
                 age_ms: known.newest.as_ref().map_or(0, |(at, _)| at.elapsed().as_millis() as u64),
@@ -138,10 +143,13 @@ fn fit(nodes: &mut [NodeRow]) {
         nodes.iter().flat_map(|node| &node.activity).map(|it| count(it).min(most)).sum()
     };
     let (mut rows, mut actions) = (MAX_ROWS, MAX_SHOWN_ACTIONS);
-    while sum(rows, |it| it.daemons.len()) > MAX_ROWS || sum(rows, |it| it.logs.len()) > MAX_ROWS {
+    while sum(rows, |it| it.usage.daemons.len()) > MAX_ROWS
+        || sum(rows, |it| it.daemons.len()) > MAX_ROWS
+        || sum(rows, |it| it.logs.len()) > MAX_ROWS
+    {
         rows /= 2;
     }
-    while sum(actions, |it| it.actions.len()) > MAX_MESH_ACTIONS {
+    while sum(actions, |it| it.actions.len() + it.avoided.len()) > MAX_MESH_ACTIONS {
         actions /= 2;
     }
     nodes.iter_mut().flat_map(|node| &mut node.activity).for_each(|it| it.cut(rows, actions));

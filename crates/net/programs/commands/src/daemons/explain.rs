@@ -24,24 +24,29 @@ const ANCESTORS: &[Column] = &[
     ("PROOF", "proof"),
 ];
 
-fn score(score: &NodeScore, host: Option<u64>) -> Value {
+/// The reasons against a node.
+pub(crate) fn obstacles(score: &NodeScore) -> Vec<String> {
     let avoided = score
         .avoided
         .as_ref()
         .map(|it| format!("avoided for {} s: {}", it.left_ms / 1_000, it.reason));
     let notes = [
-        (host == Some(score.node), "runs here"),
         (!score.is_able, "lacks the program or the requirement"),
         (score.is_closed, "out of service"),
         (!score.has_answered, "does not answer"),
         (score.is_new, "has just started"),
     ];
-    let notes: Vec<_> = notes
+    notes
         .iter()
         .filter(|(is_true, _)| *is_true)
-        .map(|(_, note)| *note)
-        .chain(avoided.as_deref())
-        .collect();
+        .map(|(_, note)| (*note).to_owned())
+        .chain(avoided)
+        .collect()
+}
+
+fn score(score: &NodeScore, host: Option<u64>) -> Value {
+    let here = (host == Some(score.node)).then(|| "runs here".to_owned());
+    let notes: Vec<_> = here.into_iter().chain(obstacles(score)).collect();
     let known = |number: f64| score.has_answered.then_some(number.round() as u64);
     json!({
         "node": NodeId(score.node).to_string(),

@@ -7,9 +7,8 @@ use ratatui::style::{Modifier, Style};
 
 use super::{BOLD, DIM, Theme, put};
 use crate::mesh::State;
-use crate::model::{Model, View};
-use crate::rows::Tone;
 use crate::text::{clean, cut, width};
+use crate::{Id, Model, Tone, View};
 
 /// Seconds without an answer after which people hear of it.
 const LATE_S: u64 = 4;
@@ -24,7 +23,9 @@ fn count(count: usize, word: &str) -> String {
 fn summary(model: &Model) -> Vec<(String, Tone)> {
     let (mesh, mut parts) = (&model.mesh, Vec::new());
     let silence = model.heard_ms.map(|at| model.now_ms.saturating_sub(at) / 1_000);
+    // A person may use the tabs of a program without the right to see the mesh.
     if let Some(fault) = &model.fault
+        && (silence.is_some() || !matches!(model.view(), View::Extra { .. }))
         && silence.is_none_or(|silence| silence >= LATE_S)
     {
         let since = silence.map_or(String::new(), |silence| format!(" for {}", age(silence)));
@@ -78,37 +79,36 @@ pub(super) fn header(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
 }
 
 pub(super) fn tabs(model: &Model, area: Rect, buffer: &mut Buffer) {
-    let name = |view: View, is_short: bool| {
-        let key = view as usize + 1;
-        match view == model.view {
-            true => format!("[{key} {}]", view.name()),
-            false if is_short => format!(" {key} "),
-            false => format!(" {key} {} ", view.name()),
+    // Only tabs within `reach` of the open tab have their names. The others have their keys.
+    let label = |at: usize, reach: usize| {
+        let (key, name) = model.tabs[at].0.label();
+        match at.abs_diff(model.tab) {
+            0 => format!("[{key} {name}]"),
+            distance if distance <= reach => format!("{key} {name}"),
+            _ => key.to_string(),
         }
     };
-    let all: String = View::ALL.map(|view| name(view, false)).concat();
-    let (is_short, y) = (width(&all) > area.width.into(), area.y.saturating_add(1));
-    let mut x = area.x;
-    for view in View::ALL {
-        let is_shown = view == model.view;
-        let style = if is_shown { BOLD.add_modifier(Modifier::REVERSED) } else { Style::new() };
-        x = put(buffer, area, (x, y), &name(view, is_short), style);
+    let all = 0..model.tabs.len();
+    let fits = |reach: &usize| {
+        all.clone().map(|at| width(&label(at, *reach)) + 1).sum::<usize>()
+            <= usize::from(area.width) + 1
+    };
+    let (reach, mut x) = (all.clone().rfind(fits).unwrap_or(0), area.x);
+    for at in all {
+        let style =
+            if at == model.tab { BOLD.add_modifier(Modifier::REVERSED) } else { Style::new() };
+        x = put(buffer, area, (x, area.y.saturating_add(1)), &label(at, reach), style)
+            .saturating_add(1);
     }
 }
 
 /// Where the selected row is in its list, and how much the list lacks.
 fn place(model: &Model) -> String {
-    if model.page.is_some() || model.has_help || model.rows.is_empty() {
+    if model.page.is_some() || model.has_help || model.shown.rows.is_empty() {
         return String::new();
     }
-    let (at, shown) = (Number(model.list().at as u64 + 1), Number(model.rows.len() as u64));
-    let more = match model.view {
-        View::Nodes => model.mesh.more[0],
-        View::Daemons => model.mesh.more[1],
-        View::Logs => model.mesh.more[2],
-        View::Failures | View::Actions => 0,
-    };
-    match (model.rows.len() < model.all_rows, more) {
+    let (at, shown) = (Number(model.list().at as u64 + 1), Number(model.shown.rows.len() as u64));
+    match (model.shown.rows.len() < model.all_rows, model.shown.more) {
         (true, _) => format!("{at}/{shown} of {}", Number(model.all_rows as u64)),
         (false, 0) => format!("{at}/{shown}"),
         (false, more) => format!("{at}/{shown} and {} more", Number(more)),
@@ -119,6 +119,15 @@ pub(super) fn footer(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
     let Some(y) = area.bottom().checked_sub(1).filter(|y| *y > area.y.saturating_add(1)) else {
         return;
     };
+    if let Some(dialog) = &model.dialog {
+        put(buffer, area, (area.x, y), dialog.frame().2, BOLD);
+        return;
+    }
+    let acts = match model.subject() {
+        Some(Id::Daemon(_)) => "s stop/start  r replicas  m move  ",
+        Some(Id::Node(_)) => "d drain  u uncordon  ",
+        _ => "",
+    };
     let filter = clean(&model.list().filter);
     let (place, room) = (place(model), usize::from(area.width));
     let keys = |long: &str, short: &str| {
@@ -128,13 +137,13 @@ pub(super) fn footer(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffe
     let (text, style) = match () {
         () if model.has_help => keys("Any key closes this", "Any key"),
         () if model.page.is_some() => {
-            keys("Esc back  ↑↓ scroll  G end  ? help", "Esc back  ? help")
+            keys(&format!("Esc back  ↑↓ scroll  G end  {acts}? help"), "Esc back  ? help")
         }
         () if model.is_typing => (format!("Show rows with: {filter}▏"), BOLD),
         () if !filter.is_empty() => {
             (format!("Rows with: {filter}  (Esc: all)"), theme.style(Tone::Busy))
         }
-        () => keys("Enter open  / filter  ? help  q quit", "? help"),
+        () => keys(&format!("Enter open  / filter  o order  {acts}? help"), "? help"),
     };
     let text = cut(&text, room.saturating_sub(width(&place) + 2).max(1));
     put(buffer, area, (area.x, y), &text, style);

@@ -10,10 +10,9 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 
 use crate::keys::HELP;
-use crate::model::{Id, Model, View};
 use crate::page::{self, Line};
-use crate::rows::Tone;
-use crate::text::{cut, fill};
+use crate::text::{clean, fill, wrap};
+use crate::{Id, Model, Tone, View};
 
 /// How things look.
 #[derive(Clone, Copy, Debug)]
@@ -56,11 +55,17 @@ pub fn draw(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffer) {
         height: area.height.saturating_sub(3),
         ..area
     };
-    if model.has_help {
-        help(body, buffer);
+    if let Some(dialog) = &model.dialog {
+        let (title, tone, _) = dialog.frame();
+        put(buffer, body, (body.x, body.y), &title, theme.style(tone).patch(BOLD));
+        for (y, line) in (body.y + 1..body.bottom()).zip(dialog.lines(model.width, model.height)) {
+            put(buffer, body, (body.x, y), &line, Style::new());
+        }
+    } else if model.has_help {
+        help(model, body, buffer);
     } else if model.page.is_some() {
         page(model, theme, body, buffer);
-    } else if model.rows.is_empty() {
+    } else if model.shown.rows.is_empty() {
         empty(model, body, buffer);
     } else {
         table::draw(model, theme, body, buffer);
@@ -73,6 +78,7 @@ fn page(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffer) {
         Id::Node(_) => "Node",
         Id::Daemon(_) => "Daemon",
         Id::Log(_) => "Log",
+        Id::Entry(_) => model.view().label().1,
         Id::Action(..) | Id::Failure(..) => "Action on",
     };
     let title = format!("{kind} {}", page.name);
@@ -87,8 +93,20 @@ fn page(model: &Model, theme: Theme, area: Rect, buffer: &mut Buffer) {
     }
 }
 
-fn help(area: Rect, buffer: &mut Buffer) {
-    for (y, (keys, text)) in (area.y..area.bottom()).zip(HELP) {
+fn help(model: &Model, area: Rect, buffer: &mut Buffer) {
+    let tabs: Vec<_> = model
+        .tabs
+        .iter()
+        .map(|(view, _)| view.label())
+        .map(|(key, name)| format!("{key} {name}"))
+        .collect();
+    let tabs: Vec<_> = tabs.chunks(5).map(|line| line.join("  ")).collect();
+    let lines = HELP[..1]
+        .iter()
+        .copied()
+        .chain(tabs.iter().map(|line| ("", &**line)))
+        .chain(HELP[1..].iter().copied());
+    for (y, (keys, text)) in (area.y..area.bottom()).zip(lines) {
         let next = put(buffer, area, (area.x, y), &fill(keys, 18, false), BOLD);
         put(buffer, area, (next, y), text, Style::new());
     }
@@ -98,12 +116,20 @@ fn help(area: Rect, buffer: &mut Buffer) {
 fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
     let program = model.program;
     let filter = &model.list().filter;
-    let lines = match model.view {
-        _ if model.heard_ms.is_none() => ["Asking the nodes …".to_owned(), String::new()],
+    let (fault, is_heard) = match model.view().is_supplied() {
+        true => (&model.supply_fault, model.supplied.is_some()),
+        false => (&model.fault, model.heard_ms.is_some()),
+    };
+    let lines = match model.view() {
+        _ if fault.is_some() => ["Cannot tell:".to_owned(), fault.clone().unwrap_or_default()],
+        _ if !is_heard => ["Asking the nodes …".to_owned(), String::new()],
         _ if !filter.is_empty() => {
             [format!("Nothing matches {filter:?}."), "Esc removes the filter.".to_owned()]
         }
-        View::Nodes => ["No nodes.".to_owned(), format!("{program} node start")],
+        View::Blobs | View::Audit | View::Extra { .. } => ["No rows.".to_owned(), String::new()],
+        View::Nodes | View::Map | View::Subnets => {
+            ["No nodes.".to_owned(), format!("{program} node start")]
+        }
         View::Daemons => [
             "No daemons. Run one that counts the events of a log:".to_owned(),
             format!("{program} daemon run counter.wasm --input clicks --output totals"),
@@ -118,7 +144,9 @@ fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
             "they replace lost replicas, restart daemons and move them.".to_owned(),
         ],
     };
-    for (y, line) in (area.y + 1..area.bottom()).zip(&lines) {
-        put(buffer, area, (area.x, y), &cut(line, area.width.into()), Style::new());
+    let note = model.shown.note.as_ref().filter(|_| fault.is_none());
+    let lines = lines.iter().chain(note).flat_map(|line| wrap(&clean(line), area.width.into()));
+    for (y, line) in (area.y + 1..area.bottom()).zip(lines) {
+        put(buffer, area, (area.x, y), &line, Style::new());
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stdout};
 
 use net_daemons::DaemonInfo;
-use net_deck::{Detail, Source, run};
+use net_deck::{Detail, List, Model, Query, Request, Source, run};
 use net_host::activity::Overview;
 use net_redex::Report;
 use tokio::sync::mpsc;
@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 use crate::fixtures::large;
 use crate::terminal::Terminal;
 
-#[derive(Clone)]
 struct Demo;
 
 impl Source for Demo {
@@ -29,6 +28,14 @@ impl Source for Demo {
 
     async fn log(&self, _: &str) -> Result<Report, String> {
         Err("there are no logs in a demo".to_owned())
+    }
+
+    async fn list(&self, _: &Query) -> Result<List, String> {
+        Err("a demo stores nothing".to_owned())
+    }
+
+    async fn operate(&self, _: &Request) -> Result<Vec<String>, String> {
+        Err("a demo cannot be changed".to_owned())
     }
 
     async fn follow(&self, _: &str, said: mpsc::Sender<Detail>) -> Result<(), String> {
@@ -49,7 +56,7 @@ async fn demo() {
     if !stdout().is_terminal() {
         return;
     }
-    run(Demo, "net-mesh", std::future::pending()).await.unwrap();
+    run(&Demo, Model::new("net-mesh", &[]), std::future::pending()).await.unwrap();
 }
 
 #[test]
@@ -65,7 +72,7 @@ fn a_terminal_shows_500_daemons_and_is_as_before_afterwards() {
     terminal.press(&["G"]);
     terminal.shows(&["504/504"]);
     terminal.resize(40, 12);
-    terminal.shows(&[" 1 [2 Daemons] 3  4  5", "504/504"]);
+    terminal.shows(&["[2 Daemons] 3 Logs 4 5", "504/504"]);
     terminal.resize(120, 30);
     terminal.press(&["/", "resize/8/50"]);
     terminal.shows(&["> resize/8/50", "INPUTS"]);

@@ -1,11 +1,11 @@
 //! What keys do.
 
-use net_deck::{Id, Leave, press};
+use net_deck::{Id, Leave, Operation, Request, press};
 use net_health::{Fault, Status};
 use net_host::activity::Overview;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-use crate::fixtures::{NOW_MS, daemon, keys, large, model, screen, small, verdict};
+use crate::fixtures::{NOW_MS, daemon, keys, large, model, node, screen, small, verdict};
 
 /// The selected line.
 fn selected(model: &mut net_deck::Model) -> String {
@@ -78,13 +78,13 @@ fn logs_of_the_mesh_show_when_a_filter_asks_for_them() {
 #[test]
 fn pages_open_and_close() {
     let mut model = model(small());
-    keys(&mut model, "d>");
+    keys(&mut model, "2>");
     assert_eq!(model.open(), Some(&Id::Daemon("counter".to_owned())));
     keys(&mut model, "<");
     assert_eq!(model.open(), None);
-    keys(&mut model, "l>");
+    keys(&mut model, "3>");
     assert!(matches!(model.open(), Some(Id::Log(_))));
-    keys(&mut model, "a>");
+    keys(&mut model, "5>");
     assert!(matches!(model.open(), Some(Id::Action(..))));
 }
 
@@ -100,4 +100,46 @@ fn keys_that_leave() {
     assert_eq!(press('/', KeyModifiers::NONE), None);
     assert_eq!(press('q', KeyModifiers::NONE), None);
     assert_eq!(press('c', KeyModifiers::CONTROL), Some(Leave::Quit));
+}
+
+#[test]
+fn an_operation_runs_only_after_its_preview_and_a_yes() {
+    let resize = || "resize".to_owned();
+    for (pressed, operation) in [
+        ("2vs", Operation::Stop(resize())),
+        ("2v>r>0129x9>", Operation::Scale(resize(), 129)),
+        ("2vmvvv>", Operation::Move(resize(), node(1))),
+        ("vd", Operation::Drain(node(1))),
+        ("6u", Operation::Uncordon(node(0))),
+    ] {
+        let mut model = model(small());
+        keys(&mut model, &format!("{pressed}y>"));
+        assert_eq!(model.request(), Some(Request::Preview(operation.clone())));
+        let mut refused = model.clone();
+        refused.answer(Err("no right".to_owned()));
+        model.answer(Ok(vec!["an effect\u{1b}[2J".to_owned(); 30]));
+        // The row is gone meanwhile, and Enter is no answer.
+        model.update(NOW_MS, Ok(large()));
+        keys(&mut model, ">");
+        let shown = screen(&mut model, 80, 24);
+        assert_eq!((&*shown[2], &*shown[22], model.request()), ("Continue?", "↓ more", None));
+        let mut declined = model.clone();
+        keys(&mut declined, "ny");
+        keys(&mut refused, "y");
+        assert_eq!((declined.request(), refused.request()), (None, None));
+        keys(&mut model, "y<");
+        assert_eq!(model.request(), Some(Request::Perform(operation)));
+    }
+}
+
+#[test]
+fn sizes_sort_by_their_values_also_in_a_hidden_column() {
+    let mut mesh = small();
+    mesh.nodes[0].activity.as_mut().unwrap().logs[0].bytes = 900 << 10;
+    let mut model = model(mesh);
+    keys(&mut model, "3oooooo");
+    assert!(screen(&mut model, 40, 12)[2].ends_with("SIZE↓"));
+    assert!(selected(&mut model).starts_with("> totals"));
+    keys(&mut model, "O");
+    assert!(selected(&mut model).starts_with("> clicks"));
 }

@@ -1,8 +1,8 @@
 //! What people see.
 
-use net_deck::{Detail, to_json};
+use net_deck::{Cell, Column, Detail, List, Tone, to_json};
 use net_health::{Fault, Status};
-use net_host::activity::{Frozen, Overview};
+use net_host::activity::{DaemonUsage, Frozen, Overview, Usage};
 use serde_json::json;
 
 use crate::fixtures::{NOW_MS, keys, large, log, model, node, screen, small, verdict};
@@ -12,14 +12,17 @@ fn the_nodes_fit_80_columns() {
     let mut model = model(small());
     let expected = "\
 no failures · 3 nodes · 2 daemons: 2 running
-[1 Nodes] 2 Daemons  3 Logs  4 Failures  5 Actions
-  NAME  ID    STATE  ROUND TRIP  DAEMONS  LEADS       DISK FREE
-> db-1  3d40  ok                       0      1  410 GiB (82 %)
-  db-2  3d41  ok         0.7 ms        1      1  410 GiB (82 %)
-  db-3  3d42  ok         1.4 ms        1      0  410 GiB (82 %)";
+[1 Nodes] 2 Daemons 3 Logs 4 Failures 5 Actions 6 Map 7 Blobs 8 Subnets 9 Audit
+  NAME  ID    STATE  DAEMONS  LEADS       DISK FREE  ROUND TRIP
+> db-1  3d40  ok           0      1  410 GiB (82 %)
+  db-2  3d41  ok           1      1  410 GiB (82 %)      0.7 ms
+  db-3  3d42  ok           1      0  410 GiB (82 %)      1.4 ms";
     let shown = screen(&mut model, 80, 24);
     assert_eq!(shown[..6].join("\n"), expected);
-    assert_eq!(shown[23], format!("{:77}1/3", "Enter open  / filter  ? help  q quit"));
+    assert_eq!(
+        shown[23],
+        format!("{:77}1/3", "Enter open  / filter  o order  d drain  u uncordon  ? help")
+    );
 }
 
 #[test]
@@ -28,7 +31,7 @@ fn a_narrow_screen_leaves_out_what_matters_least() {
     keys(&mut model, "3");
     let expected = "\
 no failures · 3 nodes · 2 daemons: 2 ru…
- 1  2 [3 Logs] 4  5
+1 2 [3 Logs] 4 5 6 7 8 9
   NAME    LEADER  REPLICAS     EVENTS
 > clicks  db-1         3/3  1,234,567
   totals  db-2         2/2  1,234,567";
@@ -42,7 +45,7 @@ no failures · 3 nodes · 2 daemons: 2 ru…
 fn every_view_and_page_fits_every_size() {
     let mut model = model(large());
     for (columns, lines) in [(80, 24), (40, 12), (200, 50), (13, 5), (2, 2), (1, 1)] {
-        for view in ["1", "2", "3", "4", "5"] {
+        for view in ["1", "2", "3", "4", "5", "6o", "7", "8"] {
             keys(&mut model, view);
             for _ in 0..7 {
                 screen(&mut model, columns, lines);
@@ -142,4 +145,70 @@ fn empty_lists_say_what_to_type() {
         keys(&mut model, view);
         assert!(screen(&mut model, 80, 24).concat().contains(expected));
     }
+}
+
+#[test]
+fn the_map_has_round_trips_and_subnets_sum_up() {
+    let mut mesh = small();
+    mesh.nodes[0].neighbours = vec![(node(1), 400), (node(2), 85_000)];
+    for (node, subnet) in mesh.nodes.iter_mut().zip(["1.1", "1.2", "2"]) {
+        node.subnet = Some(subnet.to_owned());
+    }
+    let mut model = model(mesh.clone());
+    keys(&mut model, "6");
+    let expected = [
+        "  NAME    ID    STATE  3d40  3d41  3d42",
+        "> ◆ db-1  3d40  ok        ╲   0.4    85",
+        "  ◆ db-2  3d41  ok      0.4     ╲     ·",
+    ];
+    assert_eq!(screen(&mut model, 80, 24)[2..5], expected);
+    mesh.nodes[1].fault = Some("it does not answer".to_owned());
+    model.update(NOW_MS, Ok(mesh));
+    assert_eq!(screen(&mut model, 80, 24)[4], "  ◇ db-2  3d41  silent     ?     ╲     ?");
+    keys(&mut model, "8");
+    assert_eq!(screen(&mut model, 80, 24)[4], "  1       1 away      2        1  db-1 db-2");
+}
+
+#[test]
+fn a_rate_takes_two_answers_of_one_process() {
+    let mut model = model(small());
+    keys(&mut model, "2");
+    let mut row = |clock_ms, events| {
+        let counter = DaemonUsage {
+            name: "counter".into(),
+            millicores: 250,
+            state_bytes: 0,
+            events,
+            read: 1_234_560,
+        };
+        let mut mesh = small();
+        mesh.nodes[1].activity.as_mut().unwrap().usage =
+            Usage { clock_ms, daemons: vec![counter], ..Usage::default() };
+        model.update(NOW_MS, Ok(mesh));
+        screen(&mut model, 80, 24)[3]
+            .split_whitespace()
+            .skip(4)
+            .take(4)
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    assert_eq!(row(5_000, 100), "25 % 7 12,345");
+    assert_eq!([row(7_000, 700), row(7_000, 700)], ["25 % 300 7"; 2]);
+    assert_eq!(row(10, 900), "25 % 7 12,345");
+}
+
+#[test]
+fn a_list_without_an_answer_is_neither_empty_nor_new() {
+    let mut model = model(small());
+    keys(&mut model, "7");
+    model.fill(Err("no right".to_owned()));
+    assert_eq!(screen(&mut model, 80, 24)[3..5], ["Cannot tell:", "no right"]);
+    let mut list = List::new(&[Column::text("NAME", 8, 0), Column::number("SIZE", 1)]);
+    list.push("a", Tone::Plain, [Cell::from("photo")]);
+    model.fill(Ok(list));
+    model.fill(Err("timeout".to_owned()));
+    let shown = screen(&mut model, 80, 24);
+    assert_eq!((&*shown[3], &*shown[22]), ("> photo", "OLD: timeout"));
+    keys(&mut model, "9");
+    assert_eq!(screen(&mut model, 80, 24)[3], "Asking the nodes …");
 }

@@ -1,4 +1,4 @@
-//! A real terminal in which tests run a program. The tests of `net-mesh` use it too.
+//! A real terminal in which tests run a program. The tests of both programs use it too.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -47,7 +47,7 @@ pub(crate) fn facts(all: impl IntoIterator<Item = (&'static str, Option<String>)
 }
 
 /// The status of a job, in a word.
-pub(super) fn standing(job: &Job) -> &'static str {
+pub(crate) fn standing(job: &Job) -> &'static str {
     if job.is_cancelling { "cancelling" } else { job.status.name() }
 }
 
@@ -65,7 +65,7 @@ pub(super) fn news(job: &Job) -> Option<String> {
 }
 
 /// The most useful thing to know about a job beside its status.
-fn remark(job: &Job) -> String {
+pub(crate) fn remark(job: &Job) -> String {
     let error = || job.error.clone().unwrap_or_default();
     match job.status {
         JobStatus::Scheduled => format!("starts {}", relative(job.due_ms)),

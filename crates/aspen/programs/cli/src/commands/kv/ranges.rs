@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 use crate::outcome::Failure;
 
 /// The parts of `range` that a command with this prefix covers, in ascending order. Never empty.
-pub(super) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
+pub(crate) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
     // Who begins a prefix like `_sys:` asks for such rows.
     if prefix.as_bytes().starts_with(b"_") {
         return vec![range];
@@ -22,7 +22,7 @@ pub(super) fn parts(prefix: &Prefix, range: KeyRange) -> Vec<KeyRange> {
 }
 
 /// Counts the keys of all parts, and tells at which revision.
-pub(super) async fn count(
+pub(crate) async fn count(
     client: &Client,
     parts: Vec<KeyRange>,
     mut request: CountKeys,
@@ -39,7 +39,7 @@ pub(super) async fn count(
 }
 
 /// A scan of several parts.
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     /// The parts that are left. The present part is the last.
     parts: Vec<KeyRange>,
     request: ScanKeys,
@@ -47,7 +47,7 @@ pub(super) struct Cursor {
 
 impl Cursor {
     /// Begins at the start, or at the position in a [`Cursor::token`].
-    pub(super) fn new(
+    pub(crate) fn new(
         mut parts: Vec<KeyRange>,
         mut request: ScanKeys,
         token: Option<Bytes>,
@@ -71,7 +71,7 @@ impl Cursor {
     }
 
     /// The next page of at most `limit` keys, which may be empty. `None` after the last page.
-    pub(super) async fn next(
+    pub(crate) async fn next(
         &mut self,
         client: &Client,
         limit: u32,
@@ -88,7 +88,7 @@ impl Cursor {
     }
 
     /// The position, if keys follow: the number of parts that are left, the revision, and the node's token.
-    pub(super) async fn token(mut self, client: &Client) -> Result<Option<Vec<u8>>, Failure> {
+    pub(crate) async fn token(mut self, client: &Client) -> Result<Option<Vec<u8>>, Failure> {
         loop {
             let (left, within) = (self.parts.len() as u8, self.request.continuation_token.clone());
             let revision = self.request.revision.unwrap_or(Revision(0)).0.to_be_bytes();

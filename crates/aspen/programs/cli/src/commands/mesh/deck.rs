@@ -1,0 +1,157 @@
+//! `deck` and `top`: the deck of the mesh, with the tabs of a cluster.
+//!
+//! Invariant: the cluster's tabs do not wait for access to the mesh, so `top` works with any token and in an outage.
+
+use std::cell::RefCell;
+
+use aspen_blobs::{ClusterBlobs, Rights};
+use aspen_client::Client;
+use aspen_logs::ClusterLogs;
+use clap::Args;
+use net_commands::deck::{
+    self, DaemonInfo, Detail, List, MeshSource, Model, Operation, Query, Request, Source, View,
+};
+use net_commands::operators::Signer;
+use net_commands::{Mesh, Printer};
+use net_host::activity::Overview;
+use net_redex::Report;
+use tokio::sync::{OnceCell, mpsc};
+
+use super::{Globals, OperatorKey, operators, tabs};
+use crate::outcome::{Exit, Failure};
+
+const TOP: View = View::Extra { key: 'T', name: "Top" };
+const KEYS: View = View::Extra { key: 'K', name: "Keys" };
+const JOBS: View = View::Extra { key: 'J', name: "Jobs" };
+const PIPELINES: View = View::Extra { key: 'P', name: "Pipelines" };
+
+#[derive(Debug, Args)]
+pub(crate) struct DeckOptions {
+    #[command(flatten)]
+    key: OperatorKey,
+    #[command(flatten)]
+    globals: Globals,
+}
+
+impl DeckOptions {
+    pub(crate) fn is_json(&self) -> bool {
+        self.globals.json
+    }
+}
+
+type Access = (ClusterLogs, Mesh, Printer);
+
+struct Cluster<'c> {
+    client: &'c Client,
+    globals: &'c Globals,
+    signer: Signer,
+    /// A refusal is kept, since the token stays the same. Other failures are tried again.
+    access: OnceCell<Result<Access, Failure>>,
+}
+
+fn model() -> Model {
+    Model::new("aspen-cli", &[TOP, KEYS, JOBS, PIPELINES])
+}
+
+pub(super) async fn run(client: &Client, options: &DeckOptions) -> Result<(), Failure> {
+    let cluster = Cluster::new(client, options)?;
+    deck::run(&cluster.access().await?.1, &cluster, model(), &options.globals.printer()).await
+}
+
+pub(crate) async fn top(client: &Client, options: &DeckOptions) -> Result<(), Failure> {
+    let mut model = model();
+    model.show(TOP);
+    deck::show(&Cluster::new(client, options)?, model).await
+}
+
+impl<'c> Cluster<'c> {
+    fn new(client: &'c Client, options: &'c DeckOptions) -> Result<Self, Failure> {
+        Ok(Self {
+            client,
+            globals: &options.globals,
+            signer: options.key.signer()?,
+            access: OnceCell::new(),
+        })
+    }
+
+    async fn access(&self) -> Result<&Access, Failure> {
+        let open = || async {
+            match operators::open(self.client, self.globals).await {
+                Err(failure) if failure.exit != Exit::Denied => Err(failure),
+                opened => Ok(opened),
+            }
+        };
+        let opened = self.access.get_or_try_init(open).await?;
+        opened.as_ref().map_err(|refusal| Failure { message: refusal.message.clone(), ..*refusal })
+    }
+
+    async fn mesh(&self) -> Result<MeshSource<'_>, String> {
+        let (_, mesh, _) = self.access().await.map_err(|failure| failure.message)?;
+        Ok(MeshSource { mesh, signer: &self.signer })
+    }
+
+    async fn fetch(&self, query: &Query) -> Result<List, Failure> {
+        let (client, prefix) =
+            (self.client, query.filter.split_whitespace().next().unwrap_or_default());
+        match query.view {
+            TOP => crate::commands::top::tab(client, query.width).await,
+            KEYS => tabs::keys(client, prefix).await,
+            JOBS => tabs::jobs(client).await,
+            PIPELINES => tabs::pipelines(client, prefix).await,
+            View::Blobs => {
+                let (_, _, printer) = self.access().await?;
+                let blobs = ClusterBlobs::open(client, Rights::Manage).await?;
+                deck::blobs(&blobs, query, printer).await
+            }
+            View::Audit => {
+                let (_, mesh, printer) = self.access().await?;
+                deck::audit(
+                    mesh,
+                    operators::deeds(client, &RefCell::default()).await?,
+                    query,
+                    printer,
+                )
+                .await
+            }
+            view => Err(Failure::other(format!("a cluster has no list {view:?}"))),
+        }
+    }
+
+    async fn act(&self, request: &Request) -> Result<Vec<String>, Failure> {
+        // Members may have joined since the screen opened.
+        let (_access, mesh, printer) = operators::open(self.client, self.globals).await?;
+        if let Request::Perform(Operation::Drain(node) | Operation::Uncordon(node)) = request
+            && let Some(member) =
+                mesh.names.values().find(|member| member.entity_id.node_id().0 == *node)
+        {
+            operators::let_in(self.client, member).await;
+        }
+        deck::operate(&mesh, &self.signer, request, &printer).await
+    }
+}
+
+impl Source for Cluster<'_> {
+    async fn overview(&self) -> Result<Overview, String> {
+        self.mesh().await?.overview().await
+    }
+
+    async fn daemon(&self, name: &str) -> Result<DaemonInfo, String> {
+        self.mesh().await?.daemon(name).await
+    }
+
+    async fn log(&self, id: &str) -> Result<Report, String> {
+        self.mesh().await?.log(id).await
+    }
+
+    async fn follow(&self, daemon: &str, said: mpsc::Sender<Detail>) -> Result<(), String> {
+        self.mesh().await?.follow(daemon, said).await
+    }
+
+    async fn list(&self, query: &Query) -> Result<List, String> {
+        self.fetch(query).await.map_err(|failure| failure.message)
+    }
+
+    async fn operate(&self, request: &Request) -> Result<Vec<String>, String> {
+        self.act(request).await.map_err(|failure| failure.message)
+    }
+}

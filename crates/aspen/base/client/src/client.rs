@@ -117,6 +117,11 @@ impl Client {
         Self { requests }
     }
 
+    /// The time that a request has, with all retries.
+    pub fn deadline(&self) -> Duration {
+        self.requests.deadline
+    }
+
     /// Carries out one request within the client's deadline.
     ///
     /// `TIMEOUT`, `SESSION_EXPIRED` and `INTERNAL_ERROR` leave open whether a write happened; with

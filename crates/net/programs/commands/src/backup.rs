@@ -100,11 +100,12 @@ pub async fn watch<T, E: Into<Failure>>(
     }
 }
 
+/// The status comes from the manifest alone, so it says nothing of the data.
 fn row(id: &str, manifest: Option<&Manifest>) -> Value {
     let Some(it) = manifest else { return json!({ "id": id, "status": "damaged" }) };
     json!({
         "id": id,
-        "status": if it.gap_count == 0 { "complete" } else { "incomplete" },
+        "status": if it.gap_count == 0 { "stored" } else { "incomplete" },
         "created_ms": it.created_ms,
         "revision": it.rows.as_ref().map(|rows| rows.revision),
         "keys": it.rows.as_ref().map(|rows| rows.key_count),
@@ -176,7 +177,14 @@ pub async fn run(
     match command {
         ArchiveCommand::Ls(at) => {
             let all = program.open(at).await?.list().await?;
-            printer.table(&all.iter().map(|(id, it)| row(id, it.as_ref())).collect(), COLUMNS)
+            printer.table(&all.iter().map(|(id, it)| row(id, it.as_ref())).collect(), COLUMNS)?;
+            if !all.is_empty() && !printer.is_json() {
+                let name = program.name;
+                printer.progress(&format!(
+                    "This list checks no data. `{name} backup verify` finds damage."
+                ));
+            }
+            Ok(())
         }
         ArchiveCommand::Verify { at, repair } => {
             let archive = program.open(at).await?;

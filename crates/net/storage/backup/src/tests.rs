@@ -204,6 +204,30 @@ async fn each_damaged_or_missing_file_is_named_and_the_next_backup_is_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_keeps_a_pack_without_lists_while_a_backup_lacks_data() {
+    let (mesh, progress) = (Mesh::start().await, Progress::default());
+    mesh.put(1, 5_000).await;
+    for has_copy in [true, false] {
+        let (folder, archive) = archive().await;
+        mesh.back_up(&archive).await;
+        let pack = Index::load(&archive).await.unwrap().packs.remove(0);
+        let [_, (index, sound)] = [pack.name(), pack.index_name()].map(|name| {
+            let path = folder.path().join(name);
+            let sound = std::fs::read(&path).unwrap();
+            std::fs::write(&path, &sound[..sound.len() - 1]).unwrap();
+            (path, sound)
+        });
+        assert!(!archive.repair(&progress).await.unwrap().backups[0].1);
+        match has_copy {
+            true => std::fs::write(index, sound).unwrap(),
+            false => drop(mesh.back_up(&archive).await),
+        }
+        archive.repair(&progress).await.unwrap();
+        assert_sound(&archive, if has_copy { 1 } else { 2 }).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_blob_that_rows_need_is_named_if_it_is_lost() {
     let ((_folder, archive), mesh) = (archive().await, Mesh::start().await);
     let needed =

@@ -168,8 +168,12 @@ impl Archive {
         };
         let sound = packs.iter().flat_map(slots).map(|(at, pack)| (pack, at));
         crate::prune::rewrite(&index, sound.filter(|it| !damaged.contains(it)).collect()).await?;
-        for pack in packs {
-            self.delete_pack(lock, &index.packs[pack as usize]).await?;
+        // A pack without a list may have the chunks that a backup lacks. A copy of its index file opens it again.
+        let are_whole = verified.backups.iter().all(|(_, is_whole)| *is_whole);
+        for pack in packs.into_iter().map(|number| &index.packs[number as usize]) {
+            if are_whole || !pack.slots.is_empty() {
+                self.delete_pack(lock, pack).await?;
+            }
         }
         for Damage { file, .. } in &verified.damage {
             match file.split_once('/') {

@@ -10,6 +10,7 @@
 //! Invariants: a node gives up its data only after it has seen all pieces on the server; a server that does not
 //! answer never makes a blob count as damaged.
 
+mod collect;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,7 @@ use net_wire::record;
 use rand_core::{OsRng, RngCore};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::task::Cooler;
 use crate::limits::{MAX_BLOB_NAME_BYTES, MAX_PIECE_BYTES};
@@ -39,6 +40,12 @@ use crate::{BlobError, BlobHash};
 const CREDENTIALS_TIME: Duration = Duration::from_secs(60);
 /// The object by which nodes check a server.
 const PROBE: &str = "probe";
+/// Time that a server has for a probe, with all retries.
+const PROBE_TIME: Duration = Duration::from_secs(10);
+/// Time for which a failed probe makes reads fail at once, unless a later probe succeeds.
+const OUTAGE_TIME: Duration = Duration::from_secs(30);
+/// Time for the upload of one blob.
+const UPLOAD_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Reads a secret by its path: the values of [`net_objects::VARIABLES`], or why that fails.
 pub type Credentials = Arc<
@@ -47,6 +54,9 @@ pub type Credentials = Arc<
 
 /// The servers that this node has used, and since when it has their credentials.
 pub(crate) type Servers = BTreeMap<ColdPlace, (Instant, Objects)>;
+
+/// The servers whose last probe has failed: when, and why.
+pub(crate) type Outages = BTreeMap<ColdPlace, (Instant, BlobError)>;
 
 record! {
     /// Where cold blobs are.
@@ -162,7 +172,10 @@ impl Peers {
         let objects = match (&place.credentials, &self.credentials) {
             (None, _) => Objects::from_environment(&place.location)?,
             (Some(path), Some(read)) => {
-                let values = read(path.clone()).await.map_err(BlobError::Storage)?;
+                let failed = |why| {
+                    BlobError::Storage(format!("no credentials for {}: {why}", place.location))
+                };
+                let values = read(path.clone()).await.map_err(failed)?;
                 Objects::at(&place.location, &|name| values.get(name).cloned())?
             }
             (Some(_), None) => {
@@ -175,6 +188,21 @@ impl Peers {
         servers.retain(|_, (since, _)| since.elapsed() < CREDENTIALS_TIME);
         servers.insert(place.clone(), (Instant::now(), objects.clone()));
         Ok(objects)
+    }
+
+    /// Whether a server has the folder of a place. Fails if it cannot be used.
+    async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
+        let (server, name) = (self.server(place).await?, format!("{}/{PROBE}", place.space));
+        let found = match timeout(PROBE_TIME, server.get(&name, 0..1)).await {
+            Ok(found) => found.map_err(BlobError::from),
+            Err(_) => Err(BlobError::Storage(format!("the server of {server} does not answer"))),
+        };
+        let mut outages = lock(&self.outages);
+        outages.retain(|known, (at, _)| known != place && at.elapsed() < OUTAGE_TIME);
+        if let Err(error) = &found {
+            outages.insert(place.clone(), (Instant::now(), error.clone()));
+        }
+        Ok(found?.is_some())
     }
 
     /// Checks that this node can write to a server. Returns the place with its space.
@@ -220,6 +248,11 @@ impl Peers {
         else {
             return Ok(None);
         };
+        // Each request to a silent server would hold a thread for minutes.
+        let outage = lock(&self.outages).get(&cold.place).cloned();
+        if let Some((_, error)) = outage.filter(|(at, _)| at.elapsed() < OUTAGE_TIME) {
+            return Err(error);
+        }
         let (server, name) =
             (self.server(&cold.place).await?, format!("{}/{piece}", cold.folder(blob)));
         let (bytes, is_damaged) = match server.get(&name, 0..2 * MAX_PIECE_BYTES as u64).await? {

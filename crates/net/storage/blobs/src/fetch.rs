@@ -4,6 +4,7 @@
 //! bytes, is replaced by the next one; a blob is called damaged only if all nodes have answered.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,6 +56,8 @@ struct Attempt<'p> {
     piece: BlobHash,
     holders: Vec<Holder>,
     silent: BTreeSet<NodeId>,
+    /// Why a holder that answers cannot read its disk or the cold tier.
+    fault: OnceLock<String>,
 }
 
 impl Attempt<'_> {
@@ -75,6 +78,9 @@ impl Attempt<'_> {
             Ok(None) => Ok(None),
             Err(error) => {
                 tracing::info!(target: "net::blobs", %node, %error, "another node is asked");
+                if let BlobError::Storage(why) = error {
+                    self.fault.get_or_init(|| format!("node {node} cannot read the blob: {why}"));
+                }
                 Err(node)
             }
         };
@@ -214,7 +220,8 @@ impl Peers {
                 None => self.locate(blob, is_last).await,
             };
             let holders = in_turn(&sources, piece);
-            let mut attempt = Attempt { peers: self, blob, piece, holders, silent };
+            let mut attempt =
+                Attempt { peers: self, blob, piece, holders, silent, fault: OnceLock::new() };
             if let Some(bytes) = attempt.run(shard).await {
                 return Ok(bytes);
             }
@@ -222,10 +229,12 @@ impl Peers {
             error = match (&silent[..], &sources[..]) {
                 ([], []) => BlobError::NotFound(blob),
                 ([], _) => BlobError::Incomplete(blob),
-                _ => BlobError::Unreachable(format!(
-                    "no node that answers has the blob; these do not answer: {}",
-                    silent.join(", ")
-                )),
+                _ => BlobError::Unreachable(attempt.fault.take().unwrap_or_else(|| {
+                    format!(
+                        "no node that answers has the blob; these do not answer: {}",
+                        silent.join(", ")
+                    )
+                })),
             };
             if sources.is_empty() {
                 break;

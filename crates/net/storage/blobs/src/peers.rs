@@ -59,6 +59,7 @@ pub(crate) struct Peers {
     pub(crate) catalog: Option<Arc<dyn crate::Catalog>>,
     pub(crate) credentials: Option<crate::Credentials>,
     pub(crate) servers: Mutex<crate::cold::Servers>,
+    pub(crate) outages: Mutex<crate::cold::Outages>,
     teams: Option<Teams>,
     members: Option<Members>,
     /// Tells which nodes get no new copies, and begins what this node does by itself.
@@ -108,6 +109,7 @@ impl Peers {
             credentials,
             servers: Mutex::default(),
             audit,
+            outages: Mutex::default(),
             teams,
             members,
             reconciler,

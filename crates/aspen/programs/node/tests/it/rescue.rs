@@ -46,7 +46,7 @@ fn a_backup_taken_under_writes_begins_another_cluster() {
         });
         until("some writes", || (written.load(Ordering::SeqCst) > 5).then_some(()));
         let before = written.load(Ordering::SeqCst);
-        assert_eq!(cli.json(&["backup", "create", file]).json()["status"], "complete");
+        assert_eq!(cli.json(&["backup", "create", file]).json()["status"], "stored");
         before
     });
     let old = cli.json(&["kv", "get", "leased"]).json();

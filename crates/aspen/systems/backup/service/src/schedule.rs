@@ -34,8 +34,8 @@ const DOMAIN: &[u8] = b"aspen-backup-key-v1";
 const LOOK: Duration = Duration::from_secs(10);
 /// The first and the longest pause after a failed backup, in milliseconds.
 const RETRY_MS: (u64, u64) = (30_000, 3_600_000);
-/// Repeats of a backup with gaps, which take two hours. Gaps that last longer are losses, and no outage.
-const GAP_RETRIES: u32 = 8;
+/// Time for which backups with gaps are repeated. Gaps that last longer are losses, and no outage.
+const GAP_RETRY_MS: u64 = 2 * 3_600_000;
 
 /// A schedule as it is stored.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -46,6 +46,8 @@ pub(crate) struct Stored {
     /// The lineage of the caller that has chosen the location and the key, in hexadecimal digits.
     #[serde(default)]
     owner: String,
+    /// When the first backup with gaps has ended since the last complete one, Unix milliseconds.
+    gaps_since_ms: Option<u64>,
 }
 
 /// By location.
@@ -92,27 +94,42 @@ impl BackupSchedule {
         }
     }
 
-    /// Notes an attempt, with its backup if it has made one.
-    fn note(&mut self, made: Option<&Manifest>, failure: Option<String>, now_ms: u64) {
-        if let Some(made) = made.filter(|made| made.gap_count == 0) {
-            (self.last_backup, self.last_backup_ms) = (made.id.clone(), Some(made.created_ms));
-        }
-        self.due_ms = self.next_ms(now_ms);
-        if made.is_none_or(|made| made.gap_count > 0 && self.failure_count < GAP_RETRIES) {
-            let pause_ms = (RETRY_MS.0 << self.failure_count.min(16)).min(RETRY_MS.1);
-            self.due_ms = self.due_ms.min(now_ms + pause_ms);
-        }
-        self.failure_count =
-            if failure.is_some() { self.failure_count.saturating_add(1) } else { 0 };
-        self.failure = failure.map(|why| why[..why.floor_char_boundary(MAX_TEXT_BYTES)].to_owned());
-    }
-
     async fn objects(&self, site: &Site) -> Result<Objects, Failure> {
         let Some(path) = self.credentials.clone() else {
             return Ok(Objects::from_environment(&self.location)?);
         };
         let values = crate::credentials(&site.others, path).await.map_err(Failure::usage)?;
         Ok(Objects::at(&self.location, &|name| values.get(name).cloned())?)
+    }
+}
+
+impl Stored {
+    /// Notes an attempt, with its backup if it has made one.
+    fn note(&mut self, made: Option<&Manifest>, failure: Option<String>, now_ms: u64) {
+        let Self { schedule, gaps_since_ms, .. } = self;
+        let retry_until_ms = match made {
+            None => u64::MAX,
+            Some(made) if made.gap_count > 0 => {
+                // A later time comes from a clock that was ahead.
+                let since_ms = gaps_since_ms.unwrap_or(now_ms).min(now_ms);
+                gaps_since_ms.insert(since_ms).saturating_add(GAP_RETRY_MS)
+            }
+            Some(made) => {
+                (schedule.last_backup, schedule.last_backup_ms) =
+                    (made.id.clone(), Some(made.created_ms));
+                *gaps_since_ms = None;
+                now_ms
+            }
+        };
+        schedule.due_ms = schedule.next_ms(now_ms);
+        if now_ms < retry_until_ms {
+            let pause_ms = (RETRY_MS.0 << schedule.failure_count.min(16)).min(RETRY_MS.1);
+            schedule.due_ms = schedule.due_ms.min(now_ms + pause_ms).min(retry_until_ms);
+        }
+        schedule.failure_count =
+            if failure.is_some() { schedule.failure_count.saturating_add(1) } else { 0 };
+        schedule.failure =
+            failure.map(|why| why[..why.floor_char_boundary(MAX_TEXT_BYTES)].to_owned());
     }
 }
 
@@ -183,7 +200,12 @@ pub(crate) async fn set(
         txn.set(
             &SCHEDULES,
             &schedule.location,
-            &Stored { schedule: schedule.clone(), key: key.clone(), owner: owner.clone() },
+            &Stored {
+                schedule: schedule.clone(),
+                key: key.clone(),
+                owner: owner.clone(),
+                gaps_since_ms: None,
+            },
         );
         Ok(schedule)
     });
@@ -223,7 +245,7 @@ pub(crate) async fn list(
 /// Makes one backup. A folder without the archive is an error: it may not be mounted on this member.
 async fn back_up(
     site: &Site,
-    Stored { schedule, key, owner }: &Stored,
+    Stored { schedule, key, owner, .. }: &Stored,
 ) -> Result<(Archive, Manifest), Failure> {
     // A schedule gives all data to its owner. It stays as a fault, so that backups do not end unnoticed.
     let owner =
@@ -281,7 +303,7 @@ async fn run(site: &Site, stored: Stored) -> Result<(), ApiError> {
         // A person may have changed the schedule meanwhile.
         if let Some(mut now) = txn.get(&SCHEDULES, location).await?.filter(|now| now == stored) {
             txn.allow_on_full_disk();
-            now.schedule.note(made, failure.clone(), site.member.wall().0);
+            now.note(made, failure.clone(), site.member.wall().0);
             txn.set(&SCHEDULES, location, &now);
         }
         Ok(Done {})
@@ -326,11 +348,11 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    fn nightly() -> BackupSchedule {
+    fn nightly() -> Stored {
         let (location, cron, timezone) = ("/b".into(), "0 3 * * *".into(), "UTC".into());
         let (keep, credentials, due_ms, last_backup, last_backup_ms, failure, failure_count) =
             Default::default();
-        BackupSchedule {
+        let schedule = BackupSchedule {
             location,
             cron,
             timezone,
@@ -341,36 +363,42 @@ mod tests {
             last_backup_ms,
             failure,
             failure_count,
-        }
+        };
+        Stored { schedule, key: String::new(), owner: String::new(), gaps_since_ms: None }
     }
 
     #[test]
     fn a_failed_backup_is_repeated_soon_and_reported_until_one_succeeds() {
-        let mut schedule = nightly();
+        let mut row = nightly();
         for pause_ms in [30_000, 60_000] {
-            schedule.note(None, Some("no answer".into()), 4 * HOUR);
-            assert_eq!(schedule.due_ms, 4 * HOUR + pause_ms);
-            assert!(schedule.fault(4 * HOUR).is_some_and(|text| text.ends_with("no answer")));
+            row.note(None, Some("no answer".into()), 4 * HOUR);
+            assert_eq!(row.schedule.due_ms, 4 * HOUR + pause_ms);
+            assert!(row.schedule.fault(4 * HOUR).is_some_and(|text| text.ends_with("no answer")));
         }
-        schedule.note(Some(&Manifest::default()), None, 5 * HOUR);
-        assert_eq!((schedule.due_ms, schedule.fault(28 * HOUR)), (27 * HOUR, None));
-        assert!(schedule.fault(30 * HOUR).is_some_and(|text| text.contains("3 hours late")));
+        row.note(Some(&Manifest::default()), None, 5 * HOUR);
+        assert_eq!((row.schedule.due_ms, row.schedule.fault(28 * HOUR)), (27 * HOUR, None));
+        assert!(row.schedule.fault(30 * HOUR).is_some_and(|text| text.contains("3 hours late")));
     }
 
     #[test]
-    fn a_backup_with_gaps_is_repeated_for_a_while() {
-        let (mut schedule, mut made) = (nightly(), Manifest::default());
+    fn a_backup_with_gaps_is_repeated_for_two_hours_whatever_failed_before() {
+        let (mut row, mut made) = (nightly(), Manifest::default());
         made.gap_count = 1;
-        for count in 0..=GAP_RETRIES {
-            schedule.note(Some(&made), Some("a gap".into()), 4 * HOUR);
-            assert_eq!(schedule.due_ms <= 5 * HOUR, count < GAP_RETRIES);
+        for (failures, start_ms) in [(0, 4 * HOUR), (20, 10 * HOUR)] {
+            row.note(Some(&Manifest::default()), None, start_ms);
+            (0..failures).for_each(|_| row.note(None, Some("no answer".into()), start_ms));
+            let attempts = std::iter::successors(Some(start_ms), |now_ms| {
+                row.note(Some(&made), Some("a gap".into()), *now_ms);
+                Some(row.schedule.due_ms).filter(|due_ms| *due_ms < 27 * HOUR)
+            });
+            assert_eq!(attempts.take(99).last(), Some(start_ms + 2 * HOUR));
         }
     }
 
     #[test]
     fn a_clock_that_was_ahead_does_not_stop_the_backups() {
-        let mut schedule = nightly();
-        schedule.note(Some(&Manifest::default()), None, 1_000 * HOUR);
-        assert!(schedule.is_due(5 * HOUR) && !schedule.is_due(1_000 * HOUR));
+        let mut row = nightly();
+        row.note(Some(&Manifest::default()), None, 1_000 * HOUR);
+        assert!(row.schedule.is_due(5 * HOUR) && !row.schedule.is_due(1_000 * HOUR));
     }
 }

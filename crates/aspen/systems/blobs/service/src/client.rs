@@ -7,14 +7,49 @@ use aspen_api::ApiError;
 use aspen_client::{Access, Client};
 use net_blobs::{BlobError, Blobs};
 use net_node::NodeId;
+use tokio::time::Instant;
 
 use crate::{BlobsError, OpenBlobs, Rights};
 
-/// Time that a member has for an answer, before the work fails and can be repeated with another member.
+/// Longest time that a member has for an answer, before the work fails and can be repeated with another member.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Members that are tried for one piece of work.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: u32 = 3;
+
+/// The time that a member has for an answer: an equal part of the client's deadline.
+fn patience(deadline: Duration) -> Duration {
+    (1..=ATTEMPTS).map(|parts| deadline / parts).find(|part| *part <= PATIENCE).unwrap_or(PATIENCE)
+}
+
+/// Limits the attempts of one piece of work. The client's deadline applies to the waits for silent members,
+/// since a transfer may take any time.
+pub struct Attempts {
+    deadline: Duration,
+    begun: Instant,
+    waited: Duration,
+    count: u32,
+}
+
+impl Attempts {
+    /// Begins the first attempt.
+    pub fn begin(client: &Client) -> Self {
+        Self {
+            deadline: client.deadline(),
+            begun: Instant::now(),
+            waited: Duration::ZERO,
+            count: 1,
+        }
+    }
+
+    /// Notes that a member was unreachable. Returns whether another attempt may begin.
+    pub fn retry(&mut self) -> bool {
+        let patience = patience(self.deadline);
+        self.waited += self.begun.elapsed().min(patience);
+        (self.begun, self.count) = (Instant::now(), self.count + 1);
+        self.count <= ATTEMPTS && self.waited + patience / 2 < self.deadline
+    }
+}
 
 /// Does work with the blobs of a cluster, again with another member if one is lost meanwhile.
 pub async fn with_blobs<T, E: Into<BlobsError>, Work: Future<Output = Result<T, E>>>(
@@ -22,11 +57,11 @@ pub async fn with_blobs<T, E: Into<BlobsError>, Work: Future<Output = Result<T, 
     rights: Rights,
     work: impl Fn(Blobs) -> Work,
 ) -> Result<T, BlobsError> {
-    let mut attempt = 1;
+    let mut attempts = Attempts::begin(client);
     loop {
         let blobs = ClusterBlobs::open(client, rights).await?;
         match work(blobs.blobs.clone()).await.map_err(Into::into) {
-            Err(BlobsError::Blob(BlobError::Unreachable(_))) if attempt < ATTEMPTS => attempt += 1,
+            Err(BlobsError::Blob(BlobError::Unreachable(_))) if attempts.retry() => {}
             done => return done,
         }
     }
@@ -53,7 +88,8 @@ impl ClusterBlobs {
     /// `FORBIDDEN` if the client's token allows less than `rights`.
     pub async fn open(client: &Client, rights: Rights) -> Result<Self, ApiError> {
         let access = Access::open(client, OpenBlobs { rights }, |opened| opened.ttl_ms).await?;
-        let blobs = Blobs::through(client.node(), access.member()).with_timeout(PATIENCE);
+        let blobs = Blobs::through(client.node(), access.member())
+            .with_timeout(patience(client.deadline()));
         Ok(Self { blobs, access })
     }
 

@@ -33,7 +33,7 @@ mod sweep;
 pub use access::{
     Clients, HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, each_request,
 };
-pub use client::{ClusterBlobs, with_blobs};
+pub use client::{Attempts, ClusterBlobs, with_blobs};
 pub use contents::Contents;
 pub use error::BlobsError;
 pub use hold::{Hold, RowBlobs};

@@ -55,7 +55,7 @@ fn parse_only(text: &str) -> Result<(String, String), String> {
 /// Commands that need only the archive.
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {
-    /// List the backups, oldest first
+    /// List the backups, oldest first, without checking their data
     #[command(after_help = "\
 Examples:
   net-mesh backup ls ./backups

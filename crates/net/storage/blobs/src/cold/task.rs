@@ -1,9 +1,8 @@
-//! Moves blobs to the cold tier and back, as the policies say, and deletes the uploads that no record names.
+//! Moves blobs to the cold tier and back, as the policies say. Also checks the servers, and starts collections.
 //!
-//! Invariant: an upload is recorded within [`UPLOAD_MS`], and deleted only after twice that time, while all
-//! nodes answer.
+//! Invariant: an upload is recorded within [`UPLOAD_MS`], or never.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,14 +11,14 @@ use futures_util::stream::iter;
 use futures_util::{StreamExt, TryStreamExt};
 use net_node::{NodeId, sort_by_rank};
 use net_reconcile::Task;
-use net_types::lock;
+use net_types::{Backoff, lock};
 use tokio::time::Instant;
 
-use super::{Cold, ColdPlace, PROBE};
+use super::{Cold, ColdPlace, UPLOAD_MS};
 use crate::limits::MAX_PIECE_BYTES;
 use crate::peers::Peers;
 use crate::policy::{Policies, Tier};
-use crate::protocol::{BlobResult, NodeResults, PAGE};
+use crate::protocol::{BlobResult, NodeResults};
 use crate::record::Record;
 use crate::store::unix_ms;
 use crate::{BlobError, BlobHash};
@@ -30,8 +29,6 @@ const LOOK: Duration = Duration::from_secs(10);
 const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
 /// Time between two searches for uploads that no record names.
 const COLLECTION: Duration = Duration::from_secs(6 * 3_600);
-/// Time for the upload of one blob.
-const UPLOAD_MS: u64 = 24 * 3_600 * 1_000;
 /// Pieces that are uploaded at once.
 const PARALLEL: usize = 4;
 
@@ -39,7 +36,9 @@ pub(crate) struct Cooler {
     peers: Arc<Peers>,
     /// The digest of the policies of the last pass, and when the next pass is due.
     pass: (u64, Instant),
-    collected: Option<Instant>,
+    /// When the next collection is due, and the pauses after failed ones.
+    collection: Instant,
+    backoff: Backoff,
     /// Why the last pass could not move a blob.
     failure: Option<String>,
 }
@@ -66,17 +65,9 @@ impl Task for Cooler {
             lock(&peers.store.cold_fault).clone_from(&self.failure);
             self.pass = (policies.digest(), Instant::now() + PAUSE_PER_RECORD * count);
         }
-        if self.collected.is_none_or(|at| at.elapsed() > COLLECTION)
-            && peers.nodes().iter().all(|it| *it >= peers.own())
+        if self.collection <= Instant::now() && peers.present().iter().all(|it| *it >= peers.own())
         {
-            self.collected = Some(Instant::now());
-            for place in policies.cold_places() {
-                if let Err(error) =
-                    peers.collect_cold(place, unix_ms().saturating_sub(2 * UPLOAD_MS)).await
-                {
-                    tracing::info!(target: "net::blobs", %error, "unused cold blobs stay");
-                }
-            }
+            self.collect(&policies).await;
         }
         LOOK
     }
@@ -92,7 +83,24 @@ fn place_of(policies: &Policies, record: &Record) -> Option<(ColdPlace, bool)> {
 
 impl Cooler {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        Self { peers, pass: (0, Instant::now()), collected: None, failure: None }
+        let (now, backoff) = (Instant::now(), Backoff::new((LOOK, COLLECTION)));
+        Self { peers, pass: (0, now), collection: now, backoff, failure: None }
+    }
+
+    async fn collect(&mut self, policies: &Policies) {
+        let mut has_failed = false;
+        for place in policies.cold_places() {
+            if let Err(error) = self.peers.collect_cold(place, unix_ms()).await {
+                tracing::warn!(target: "net::blobs", location = place.location, %error, "unused cold blobs stay");
+                has_failed = true;
+            }
+        }
+        if !has_failed {
+            tracing::info!(target: "net::blobs", "the cold tier is collected");
+            self.backoff.reset();
+        }
+        self.collection =
+            Instant::now() + if has_failed { self.backoff.pause() } else { COLLECTION };
     }
 
     /// Looks at all records. Returns their number.
@@ -118,12 +126,6 @@ impl Cooler {
 }
 
 impl Peers {
-    /// Whether a server has the folder of a place. Fails if it cannot be used.
-    async fn probe(&self, place: &ColdPlace) -> BlobResult<bool> {
-        let name = format!("{}/{PROBE}", place.space);
-        Ok(self.server(place).await?.get(&name, 0..1).await?.is_some())
-    }
-
     async fn settle_tier(&self, policies: &Policies, record: Record) -> BlobResult<()> {
         let (subject, place) = (format!("blob {}", record.hash), place_of(policies, &record));
         let (what, reason, place) = match (&record.cold, place) {
@@ -210,48 +212,5 @@ impl Peers {
         let late =
             || BlobError::Storage(format!("the upload of the blob {blob} takes more than a day"));
         Some(cold).filter(|cold| unix_ms().abs_diff(cold.created_ms) < UPLOAD_MS).ok_or_else(late)
-    }
-
-    /// Deletes the uploads from before a time that no record names.
-    pub(crate) async fn collect_cold(&self, place: &ColdPlace, before_ms: u64) -> BlobResult<()> {
-        let server = self.server(place).await?;
-        let mut uploads = BTreeMap::<(BlobHash, String), Vec<String>>::new();
-        for object in server.list(&place.space).await? {
-            let Some((folder, _)) = object.name.rsplit_once('/') else { continue };
-            let mut parts = folder.rsplit('/').next().unwrap_or_default().split('-');
-            if let (Some(Ok(blob)), Some(Ok(created_ms))) =
-                (parts.next().map(str::parse), parts.next().map(str::parse::<u64>))
-                && created_ms < before_ms
-            {
-                uploads.entry((blob, folder.to_owned())).or_default().push(object.name);
-            }
-        }
-        for page in uploads.iter().collect::<Vec<_>>().chunks(PAGE) {
-            let blobs: Vec<BlobHash> = page.iter().map(|((blob, _), _)| *blob).collect();
-            let known: NodeResults<Vec<Option<Record>>> = self.ask_all("known", &blobs).await;
-            let known =
-                known.into_iter().map(|(_, records)| records).collect::<BlobResult<Vec<_>>>()?;
-            if let Some(node) = self.absent().first() {
-                return Err(crate::roster::absence(*node));
-            }
-            let kept = known.into_iter().flatten().flatten().filter(|record| record.wanted() > 0);
-            let used: BTreeSet<String> =
-                kept.filter_map(|it| Some(it.cold?.folder(it.hash))).collect();
-            for ((blob, _), objects) in
-                page.iter().filter(|((_, folder), _)| !used.contains(folder))
-            {
-                let begun = self.reconciler.begin(
-                    "delete cold blob",
-                    &format!("blob {blob}"),
-                    "no node needs it",
-                );
-                let Some(begun) = begun else { return Ok(()) };
-                for name in *objects {
-                    server.delete(name).await?;
-                }
-                begun.end(Ok(()));
-            }
-        }
-        Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::rig::{MIB, Rig, noise};
 use crate::cold::Cooler;
+use crate::store::unix_ms;
 use crate::{BlobError, ColdPlace, Policy, Tier};
 
 async fn pass(rig: &Rig, nodes: std::ops::Range<usize>) {
@@ -40,14 +41,24 @@ async fn a_cold_blob_outlives_its_first_holders_comes_back_and_is_reported_when_
         |rig: &Rig| (1..4).map(|at| rig.peers(at).store.usage().unwrap().piece_bytes).sum::<u64>();
     assert!(rig.holders(blobs[0]).await == [1, 2, 3] && on_disk(&rig) < 1_000, "{}", on_disk(&rig));
     let place = rig.peers(1).store.policies().cold_places().next().unwrap().clone();
-    rig.peers(1).collect_cold(&place, u64::MAX).await.unwrap();
+    let start_ms = unix_ms();
+    let collect = async |hours: u64| {
+        rig.peers(1).collect_cold(&place, start_ms + hours * 3_600_000).await.unwrap();
+        files(server.path()).len()
+    };
+    // The mark of a node that was cut off.
+    std::fs::write(uploaded[0].with_file_name("unused-1"), "").unwrap();
+    collect(100).await;
     assert_eq!(files(server.path()), uploaded);
     assert_eq!([rig.get(3, blobs[0]).await, rig.get(3, blobs[1]).await], [large.clone(), small]);
 
     rig.blobs(1).set_policy("old/", None).await.unwrap();
     pass(&rig, 1..4).await;
-    rig.peers(1).collect_cold(&place, u64::MAX).await.unwrap();
-    assert_eq!((files(server.path()).len(), rig.get(2, blobs[0]).await), (0, large));
+    // Young uploads get no mark, and the marks of a clock that was ahead do not count.
+    for (hours, marks) in [(1, 0), (9_000, 2), (100, 4), (147, 4)] {
+        assert_eq!(collect(hours).await, uploaded.len() + marks, "{hours}");
+    }
+    assert_eq!((collect(148).await, rig.get(2, blobs[0]).await), (0, large));
 
     rig.blobs(1).set_policy("old/", policy).await.unwrap();
     pass(&rig, 1..4).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_blobs::{ClusterBlobs, ReleaseBlobs, Rights};
+use aspen_blobs::{Attempts, ClusterBlobs, ReleaseBlobs, Rights};
 use aspen_client::Client;
 use net_blobs::Blobs;
 use net_commands::blobs::{BlobCommand, TransferCommand, run as run_blob, transfer};
@@ -10,8 +10,6 @@ use net_commands::blobs::{BlobCommand, TransferCommand, run as run_blob, transfe
 use super::{Shared, lost_access};
 use crate::outcome::{Exit, Failure};
 
-/// Members that are tried for one command.
-const ATTEMPTS: u32 = 3;
 /// Time for a member to read all keys.
 const READ_ALL: Duration = Duration::from_secs(600);
 
@@ -39,16 +37,13 @@ fn can_repeat(command: &BlobCommand) -> bool {
 }
 
 pub(super) async fn run(client: &Client, shared: Shared<BlobCommand>) -> Result<(), Failure> {
-    let mut attempt = 1;
+    let mut attempts = Attempts::begin(client);
     loop {
         match attempt_once(client, &shared).await {
             Err(failure)
                 if failure.exit == Exit::NotConnected
-                    && attempt < ATTEMPTS
-                    && can_repeat(&shared.command) =>
-            {
-                attempt += 1;
-            }
+                    && can_repeat(&shared.command)
+                    && attempts.retry() => {}
             done => return done,
         }
     }

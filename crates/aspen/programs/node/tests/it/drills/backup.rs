@@ -16,7 +16,7 @@ fn destroy_and_restore(drill: &Drill, archive: &str) {
         assert!(drill.losses(PATIENCE).is_empty());
         backup = drill.cluster.admin(&format!("backup create {archive}"));
     });
-    assert_eq!(backup["status"], "complete");
+    assert_eq!(backup["status"], "stored");
     drill.writers.iter().zip(counts).for_each(|(writer, count)| writer.keep_rounds(count));
     drill.cluster.restore(archive, backup["id"].as_str().unwrap());
     drill.cluster.wait_for_complaint("cluster release");

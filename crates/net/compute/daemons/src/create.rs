@@ -41,7 +41,6 @@ pub(crate) async fn create(
     check_names(world, daemon, new.replicas).await?;
     check_requirements(world, &spec).await?;
     if !spec.output.is_empty() {
-        check_not_system(world, &spec.output)?;
         check_output(world, &spec.output).await?;
         world.log(&spec.output, &spec.team).await?;
     }
@@ -131,6 +130,7 @@ fn check_not_system(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
 
 /// Refuses a log for outputs that others write.
 pub(crate) async fn check_output(world: &NodeWorld, output: &str) -> DaemonsResult<()> {
+    check_not_system(world, output)?;
     let log = match world.logs.open(output).await {
         Ok(log) => log,
         Err(LogsError::NotFound { .. }) => return Ok(()),

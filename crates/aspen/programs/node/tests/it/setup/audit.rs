@@ -22,6 +22,16 @@ async fn replay(ticket: &str, token: &str) {
     let log = access.open(ADMIN_LOG).await.unwrap();
     let event = log.read(Position::Start).await.unwrap().next().await.unwrap().unwrap().data;
     assert!(event.ends_with(b"alice"));
+    // Nor may a daemon send it, whose outputs members append.
+    let (program, inputs) = ("native:counter".to_owned(), vec!["events".to_owned()]);
+    let new = net_daemons::NewDaemon {
+        program,
+        inputs,
+        output: Some("SYS/notes".into()),
+        ..Default::default()
+    };
+    let refusal = access.daemons().run("forger", new).await.unwrap_err().to_string();
+    assert!(refusal.contains("system log"), "{refusal}");
     let members = client.send(aspen_api::cluster::GetMembers { asker: None }).await.unwrap();
     for member in members.state.nodes {
         let open = aspen_logs::OpenLogs { wants: vec![Intent::Operate {}] };
@@ -44,9 +54,12 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
     laptop.json("ice thaw");
     until("the thaw", || (laptop.cli("cluster health").code == 0).then_some(()));
     laptop.json("log append events one two");
-    let forger = laptop.cli("daemon run native:counter --name a --input events --output SYS/notes");
-    assert!(forger.stderr.contains("system log"), "{}", forger.stderr);
+    let token = first.text("user add eve --role admin", "token");
+    let ticket = first.text("cluster ticket", "ticket");
+    tokio::runtime::Runtime::new().unwrap().block_on(replay(&ticket, &token));
     let blob = laptop.text("blob put .gitconfig", "hash");
+    let key =
+        net_crypto::load_or_create(&laptop.path("key"), || [7; 32]).unwrap().keypair.entity_id();
     let commands = [
         ("daemon run native:counter --name count --input events", "created the daemon count"),
         ("daemon stop count", "stopped the daemon count"),
@@ -57,7 +70,7 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
         ("blob gc", "deleted the blobs"),
         (&format!("admin cordon --node {}", second.host), "cordon"),
         (&format!("admin drain --node {} --force", second.host), "drained"),
-        ("operator --operator-key key add bob", "add the operator"),
+        (&format!("operator --operator-key key add bob --key {key}"), "add the operator"),
         ("ice --operator-key key freeze --reason again --yes", "again"),
     ];
     for (command, _) in commands {
@@ -71,9 +84,6 @@ fn commands_of_the_mesh_have_the_name_that_a_member_has_checked() {
         commands.iter().all(|(_, what)| has(what)).then_some(())
     });
 
-    let token = first.text("user add eve --role admin", "token");
-    let ticket = first.text("cluster ticket", "ticket");
-    tokio::runtime::Runtime::new().unwrap().block_on(replay(&ticket, &token));
     let freezes = |name| {
         let is_first = |line: &&Value| line["what"] == "freeze the mesh for 1h: \"test\"";
         lines_of(&first, name).iter().filter(is_first).count()

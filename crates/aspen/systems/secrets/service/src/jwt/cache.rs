@@ -77,7 +77,7 @@ impl KeyCache {
             match keys {
                 Ok(keys) => {
                     *lock(&cache.fetched) =
-                        Some(Fetched { issuer, at_ms: now_ms, keys: keys.into() })
+                        Some(Fetched { issuer, at_ms: now_ms, keys: keys.into() });
                 }
                 Err(error) => tracing::warn!(%error, "cannot fetch the keys of the issuer of JWTs"),
             }

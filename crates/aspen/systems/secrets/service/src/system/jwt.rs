@@ -104,10 +104,10 @@ impl System {
                 return Ok(Outcome::data(shown));
             }
             (["role", name], Operation::Write) => {
-                self.write_jwt_role(task, &role_name(name)?).await?
+                self.write_jwt_role(task, &role_name(name)?).await?;
             }
             (["role", name], Operation::Delete) => {
-                self.rows.delete(&ROLES, &role_name(name)?).await?
+                self.rows.delete(&ROLES, &role_name(name)?).await?;
             }
             (["config" | "role" | "login"] | ["role", _], _) => return Err(unsupported()),
             _ => return Err(unknown_path(task.path)),

@@ -50,6 +50,8 @@ numbers! {
         Serve = 10 as "serve",
         /// Methods of programs, to call them.
         Call = 11 as "call",
+        /// Channels, to subscribe to them, also in a queue group.
+        Consume = 12 as "consume",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -127,9 +129,12 @@ impl Scope {
     fn rules(self) -> Rules {
         match self {
             Self::Logs => Rules { roles: Roles::Separate, is_lower_case: true, ..Rules::USUAL },
-            Self::Daemons | Self::Publish | Self::Subscribe | Self::Serve | Self::Call => {
-                Rules { is_lower_case: true, ..Rules::ONE_ROLE }
-            }
+            Self::Daemons
+            | Self::Publish
+            | Self::Subscribe
+            | Self::Consume
+            | Self::Serve
+            | Self::Call => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
             Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
             Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
             Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },

@@ -57,6 +57,7 @@ pub(crate) fn of_order(world: &NodeWorld, caller: NodeId, order: &Order) -> Daem
         }
         OrderKind::Start
         | OrderKind::Unpin
+        | OrderKind::Stay
         | OrderKind::Skip { .. }
         | OrderKind::Stop
         | OrderKind::Update { .. }

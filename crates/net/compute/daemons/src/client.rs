@@ -95,6 +95,11 @@ impl Daemons {
         self.wish(name, OrderKind::Move { to: node.0 }).await
     }
 
+    /// Gives up the move of a daemon. An earlier pin stays.
+    pub async fn cancel_move(&self, name: &str) -> Result<(), DaemonsError> {
+        self.wish(name, OrderKind::Stay).await
+    }
+
     /// Lets the mesh choose the node of a daemon again. A move that is under way is given up.
     pub async fn unpin(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Unpin).await

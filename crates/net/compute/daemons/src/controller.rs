@@ -200,6 +200,12 @@ impl<'a, M: Mesh> Controller<'a, M> {
     async fn places(&mut self, spec: &Spec, but: Option<u64>) -> Vec<u64> {
         let mut places = candidates(self.mesh, self.name, spec, but).await;
         places.sort_by_key(|node| !self.nodes.get(node).is_some_and(Assignee::is_ready));
+        if self.history.host.is_none() {
+            // A pin outlasts a stop, and a move outlasts a host that has let go.
+            let pinned = spec.last_move.as_ref().filter(|change| change.is_pinned);
+            let chosen = spec.target.or(pinned.map(|change| change.to));
+            places.sort_by_key(|node| Some(*node) != chosen || !self.mesh.hears(*node));
+        }
         places
     }
 

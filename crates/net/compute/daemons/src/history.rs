@@ -130,7 +130,8 @@ impl History {
         if let Some(spec) = &mut self.spec {
             // The move is over, wherever the daemon is now.
             spec.target = None;
-            spec.last_move.take_if(|change| change.to != host);
+            let moves = [spec.next_move.take(), spec.last_move.take()];
+            spec.last_move = moves.into_iter().flatten().find(|change| change.to == host);
         }
     }
 
@@ -146,7 +147,10 @@ impl History {
             DaemonCommand::Stay {} => spec.target = None,
             DaemonCommand::Unpin {} => (spec.target, spec.last_move) = (None, None),
             DaemonCommand::Move { change } => {
-                (spec.target, spec.last_move) = (Some(change.to), Some(change));
+                if self.host == Some(change.to) {
+                    spec.last_move = Some(change.clone());
+                }
+                (spec.target, spec.next_move) = (Some(change.to), Some(change));
             }
             DaemonCommand::Skip { skip } => {
                 // A node that repeats the steps must give the program each event that it once had.
@@ -165,6 +169,7 @@ impl History {
                 return self.group.apply(at, ask);
             }
         }
+        spec.next_move.take_if(|_| spec.target.is_none());
         self.ready = self.ready.filter(|node| spec.target == Some(*node));
         true
     }

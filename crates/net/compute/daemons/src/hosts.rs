@@ -194,6 +194,7 @@ async fn keep<W: World>(
                     Err(trouble) => (trouble, Some(host)),
                 },
             };
+        let has_crashed = matches!(trouble, HostFault::Crash(_));
         let (reason, wait, phase) = match trouble {
             // The daemon was removed.
             HostFault::Fault(Fault::Missing) => return,
@@ -217,7 +218,7 @@ async fn keep<W: World>(
             let _ = timeout(RETRY, host.tell(vec![text])).await;
         }
         local.send_modify(|local| (local.phase, local.reason) = (phase, Some(reason)));
-        if !rest(&world, name, signal.clone(), wait).await {
+        if !rest(&world, name, signal.clone(), wait, has_crashed).await {
             return;
         }
     }
@@ -229,6 +230,7 @@ async fn rest<W: World>(
     name: &str,
     mut signal: watch::Receiver<Signal>,
     wait: Duration,
+    has_crashed: bool,
 ) -> bool {
     let until = Clock::now() + wait;
     let gone = signal.borrow().gone;
@@ -237,8 +239,12 @@ async fn rest<W: World>(
         let time = RETRY.min(until.saturating_duration_since(Clock::now()));
         let leaves = signal.wait_for(|signal| signal.leaves);
         let is_leaving = timeout(time, leaves).await.is_ok();
-        let spec = read_history(world, name).await.ok().and_then(|history| history.spec);
-        if is_leaving || spec.as_ref().is_some_and(|spec| !spec.is_running) {
+        let (history, own) = (read_history(world, name).await.ok(), world.own());
+        let (host, spec) = history.map_or((None, None), |history| (history.host, history.spec));
+        // A program that crashes never gets as far as a handover.
+        let target = spec.as_ref().and_then(|spec| spec.target).filter(|target| *target != own);
+        let is_moving = has_crashed && host == Some(own) && target.is_some();
+        if is_leaving || is_moving || spec.as_ref().is_some_and(|spec| !spec.is_running) {
             // The program does not run, so there is nothing to save.
             return abandon(world, name).await.is_err();
         }

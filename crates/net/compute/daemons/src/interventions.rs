@@ -14,6 +14,7 @@ use crate::protocol::{Assign, DaemonInfo, DaemonsError, DaemonsResult};
 use crate::record::DaemonCommand;
 use crate::show::{list, show};
 use crate::supervisor::Mesh;
+use crate::world::World;
 
 /// Time until a daemon runs again, and between two looks at it.
 const START_TIME: Duration = Duration::from_secs(60);
@@ -97,11 +98,14 @@ impl Interventions {
         Ok(())
     }
 
-    /// Takes a node off the avoid lists of all nodes, or empties the lists.
+    /// Takes a node off the avoid lists of all nodes, or empties the lists. The list of a node that is away does not count.
     pub async fn stop_avoiding(&self, node: Option<NodeId>) -> Result<(), DaemonsError> {
         let (node, runners) = (node.map(|node| node.0), self.0.runners());
-        let calls: Vec<_> =
-            runners.into_iter().map(|(to, _)| self.0.call::<_, ()>(to, "forgive", &node)).collect();
+        let calls: Vec<_> = runners
+            .into_iter()
+            .filter(|(to, _)| *to == self.0.own() || self.0.hears(*to))
+            .map(|(to, _)| self.0.call::<_, ()>(to, "forgive", &node))
+            .collect();
         join_all(calls).await.into_iter().collect()
     }
 

@@ -69,12 +69,15 @@ pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
         OrderKind::Skip { event } => {
             return (["skip", "skipped"], format!("event {event} of the daemon {name}"));
         }
+        OrderKind::Stay => ["cancel the move of", "cancelled the move of"],
         OrderKind::Unpin => ["unpin", "unpinned"],
         OrderKind::Create(_) => ["create", "created"],
         OrderKind::Start => ["start", "started"],
         OrderKind::Stop => ["stop", "stopped"],
         OrderKind::Update { .. } => ["update", "updated"],
-        OrderKind::Move { .. } => ["move", "moved"],
+        OrderKind::Move { to } => {
+            return (["move", "began to move"], format!("the daemon {name} to {}", NodeId(*to)));
+        }
         OrderKind::Scale { .. } => ["scale", "scaled"],
     };
     (verb, format!("the daemon {name}"))
@@ -89,7 +92,11 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
         OrderKind::Stop => check_first(world, daemon, "stop").await?,
         OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
         OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
-        OrderKind::Start | OrderKind::Move { .. } | OrderKind::Unpin | OrderKind::Skip { .. } => {
+        OrderKind::Start
+        | OrderKind::Move { .. }
+        | OrderKind::Unpin
+        | OrderKind::Stay
+        | OrderKind::Skip { .. } => {
             exists(world, daemon).await?;
         }
     }
@@ -107,6 +114,7 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
             DaemonCommand::Program { program: program.clone() }
         }
         OrderKind::Move { to } => pin(world, daemon, NodeId(*to)).await?,
+        OrderKind::Stay => DaemonCommand::Stay {},
         OrderKind::Unpin => DaemonCommand::Unpin {},
         OrderKind::Skip { event } => skip(world, daemon, *event).await?,
         OrderKind::Scale { replicas, standbys } => {

@@ -194,6 +194,7 @@ pub(crate) enum OrderKind {
     Update { program: String },
     Move { to: u64 },
     Unpin,
+    Stay,
     Fork(NewFork),
     Skip { event: u64 },
     Scale { replicas: u32, standbys: Option<u32> },

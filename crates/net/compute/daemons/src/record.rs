@@ -49,7 +49,9 @@ record! {
         pub team: String [MAX_TEXT_BYTES],
         /// The field of JSON events by which replicas share them; empty to share them by sequence number.
         pub key: String [MAX_TEXT_BYTES],
-        /// The move that is under way, or that has brought the daemon to its host.
+        /// The move to `target`.
+        pub next_move: Option<Move>,
+        /// The move that has brought the daemon to its last host, if one has.
         pub last_move: Option<Move>,
         /// Events that the program does not get, the oldest first.
         pub skips: Vec<Skip> [MAX_SKIPS],
@@ -317,7 +319,14 @@ choice! {
 impl Spec {
     /// The part that all replicas of a group have in common.
     pub(crate) fn shared(self) -> Self {
-        Self { target: None, last_move: None, skips: Vec::new(), lineage: Vec::new(), ..self }
+        Self {
+            target: None,
+            next_move: None,
+            last_move: None,
+            skips: Vec::new(),
+            lineage: Vec::new(),
+            ..self
+        }
     }
 }
 

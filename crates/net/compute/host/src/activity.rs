@@ -55,6 +55,8 @@ pub struct DaemonRow {
     pub inputs: Vec<String>,
     /// Further inputs.
     pub more_inputs: u64,
+    /// Whether it is a replica of a group.
+    pub is_replica: bool,
     /// The log that it writes.
     pub output: Option<String>,
     /// Events of all inputs that it has passed.
@@ -276,6 +278,7 @@ impl From<&DaemonInfo> for DaemonRow {
                 .take(MAX_SHOWN_INPUTS)
                 .map(|log| short(log))
                 .collect(),
+            is_replica: daemon.settings.replicas > 1,
             more_inputs: daemon.settings.inputs.len().saturating_sub(MAX_SHOWN_INPUTS) as u64,
             output: daemon.settings.output.as_deref().map(short),
             read: daemon.read.iter().fold(0, |sum, next| sum.saturating_add(*next)),

@@ -83,8 +83,11 @@ impl Source {
                 self.next = event.seq + 1;
                 return Ok(event);
             }
-            tokio::time::sleep(LOOK).await;
+            // The look comes first, since a caller may cancel each pause.
             self.log = find(&self.logs, self.name).await?;
+            if self.log.is_none() {
+                tokio::time::sleep(LOOK).await;
+            }
         }
     }
 

@@ -146,6 +146,9 @@ fn describe(entry: &Applied, printer: &Printer) -> (Deed, Option<String>) {
         None => words(&entry.command, printer),
     };
     let (effect, reason) = match &entry.verdict {
+        Verdict::Done if matches!(&entry.command, Command::Outcome { failures, .. } if !failures.is_empty()) => {
+            ("failed", None)
+        }
         Verdict::Done => ("done", None),
         Verdict::Waiting => ("waiting", None),
         Verdict::Refused(refusal) => ("refused", Some(refusal.to_string())),

@@ -122,7 +122,9 @@ pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Res
             DaemonCommand::Ls => {
                 printer.table(&daemons.list().await?.iter().map(shown).collect(), COLUMNS)
             }
-            DaemonCommand::Status { name } => printer.record(&shown(&daemons.show(name).await?)),
+            DaemonCommand::Status { name } => {
+                printer.record(&explain::status(&daemons, name).await?)
+            }
             DaemonCommand::Logs { name, follow } => {
                 daemons.show(name).await?;
                 logs(mesh, name, *follow, printer).await
@@ -218,7 +220,9 @@ async fn migrate(
             return Err(stays("it is stopped"));
         }
         if daemon.target != Some(to.0) {
-            return Err(stays(&format!("node {to} was not ready in time")));
+            return Err(stays(&format!(
+                "node {to} was not ready in time, or the move was cancelled"
+            )));
         }
         if daemon.phase == "waiting" && begun.elapsed() > HANDOVER {
             return Err(stays(daemon.reason.as_deref().unwrap_or("its node does not let it go")));
@@ -240,7 +244,7 @@ async fn migrate(
             let shown = daemons.show(name).await.ok().filter(|daemon| daemon.target == Some(to.0));
             if shown.is_some() {
                 // It would move later by surprise. If this fails, the node has some more seconds.
-                let _ = daemons.unpin(name).await;
+                let _ = daemons.cancel_move(name).await;
             }
             return Err(failure);
         }
@@ -303,6 +307,7 @@ async fn logs(
         let event = event?;
         if let Some(line) = line_of(&event.data) {
             let value = json!({ "at_ms": event.time.0, "text": line });
+            let line = if line.starts_with("moved from ") { printer.renamed(&line) } else { line };
             if !printer.event(line.as_bytes(), &value)? {
                 return Ok(());
             }

@@ -199,7 +199,13 @@ impl Preview {
                 )
             }
             Order::ForceEvictReplica { node, log } => {
-                let members = mesh.logs().status(log).await?.log.manifest.members;
+                let status = mesh.logs().status(log).await?;
+                let faulty =
+                    status.replicas.iter().filter(|it| it.node != *node && it.fault.is_some());
+                self.warnings.extend(faulty.map(|it| {
+                    format!("the replica on {} has a fault. The eviction may wait until that is repaired", NodeId(it.node))
+                }));
+                let members = status.log.manifest.members;
                 check_replica(members.contains(node), *node, log)?;
                 let left = members.len() - 1;
                 self.warnings.push(format!(

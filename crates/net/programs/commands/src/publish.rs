@@ -27,13 +27,35 @@ const LAST_EVENTS: Duration = Duration::from_secs(2);
 /// Longest time between two subscribers that join a new channel.
 const NEXT_SUBSCRIBER: Duration = Duration::from_millis(500);
 
-/// Waits until no more subscribers join, so that all running subscribers get the first event.
-async fn others_subscribed(publisher: &Publisher) {
+/// Time between two counts of the subscribers.
+const COUNT_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Waits for the subscribers that the command asks for, and then until no more join. Subscribers announce nothing,
+/// so a publisher cannot know whether one is still on its way.
+async fn await_subscribers(publisher: &Publisher, options: &Publish) -> Result<(), Failure> {
+    let Publish { channel, subscribers, wait, .. } = options;
+    let enough = async {
+        publisher.subscribed().await;
+        while publisher.subscribers() < subscribers.get() {
+            tokio::time::sleep(COUNT_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(*wait, enough).await.is_err() {
+        let found = match publisher.subscribers() {
+            0 => "no subscriber".to_owned(),
+            count => format!("only {count} of {subscribers} subscribers"),
+        };
+        let message = format!(
+            "{found} for {channel} within {wait:?}. Start `net-mesh sub {channel}`, or wait longer with --wait"
+        );
+        return Err(Failure::new(Exit::NotFound, message));
+    }
     let mut known = 0;
     while publisher.subscribers() > known {
         known = publisher.subscribers();
         tokio::time::sleep(NEXT_SUBSCRIBER).await;
     }
+    Ok(())
 }
 
 /// `pub`. The node of `mesh` must hear what other nodes announce.
@@ -53,14 +75,7 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
         Ok::<(), Failure>(())
     };
     let sent = async {
-        if tokio::time::timeout(options.wait, publisher.subscribed()).await.is_err() {
-            let message = format!(
-                "no subscriber for {} within {:?}. Start `net-mesh sub {0}`, or wait longer with --wait",
-                options.channel, options.wait
-            );
-            return Err(Failure::new(Exit::NotFound, message));
-        }
-        others_subscribed(&publisher).await;
+        await_subscribers(&publisher, options).await?;
         for event in &options.events {
             send(event.as_encoded_bytes()).await?;
         }

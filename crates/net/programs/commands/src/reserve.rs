@@ -36,8 +36,8 @@ Examples:
   net-mesh reserve gpu-0 -- python train.py
   net-mesh reserve gpu-0 --wait 10m -- ./render")]
 pub struct Reserve {
-    /// Any name that the nodes agree on, such as gpu-0
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// Any name that the nodes agree on, such as gpu-0, in lower case
+    #[arg(value_parser = parse_resource)]
     pub resource: String,
     /// Give up after this time. Even a free resource takes 3s [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -45,6 +45,12 @@ pub struct Reserve {
     /// Command to run while the resource is reserved
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
+}
+
+/// `GPU` and `gpu` would be two resources.
+fn parse_resource(text: &str) -> Result<String, &'static str> {
+    let is_valid = !text.is_empty() && !text.contains(char::is_uppercase);
+    is_valid.then(|| text.to_owned()).ok_or("use a name in lower case")
 }
 
 /// Waits until this node has an offer of each node that its gate has one of.

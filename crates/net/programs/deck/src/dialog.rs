@@ -66,7 +66,11 @@ impl Dialog {
 
     /// The dialog of a key, if it acts on the open page or the selected row.
     pub(crate) fn open(model: &Model, key: char) -> Option<Self> {
-        let (mesh, group) = (&model.mesh, |name| group_of(name).0.to_owned());
+        let mesh = &model.mesh;
+        let group = |name: &str| match mesh.daemon(name).is_some_and(|it| it.is_replica) {
+            true => group_of(name).0.to_owned(),
+            false => name.to_owned(),
+        };
         Some(match (model.subject()?, key) {
             (Id::Node(node), 'd') => Self::preview(Operation::Drain(*node)),
             (Id::Node(node), 'u') => Self::preview(Operation::Uncordon(*node)),

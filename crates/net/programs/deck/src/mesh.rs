@@ -1,6 +1,7 @@
 //! The mesh as one answer shows it: each daemon and log once, and the names of nodes.
 //!
-//! Invariant: what a silent node said last counts only until another node says something about the same thing.
+//! Invariant: what a silent node said last is marked as unknown, and stays only until another node says something
+//! about the same thing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ pub(crate) enum State {
     Maintenance,
     /// It does not answer, and for how many milliseconds.
     Silent(u64),
-    /// The mesh does not know it any more, but logs have replicas on it.
+    /// The mesh does not know it any more, but logs or the verdict do.
     Gone,
 }
 
@@ -115,20 +116,34 @@ fn state_of(row: &NodeRow) -> State {
 
 impl Mesh {
     /// Reads an answer. `names` are those of machines that were known before, of which some are gone.
-    pub(crate) fn new(overview: Overview, names: &mut BTreeMap<u64, String>) -> Self {
+    pub(crate) fn new(
+        overview: Overview,
+        verdict: &net_health::Verdict,
+        names: &mut BTreeMap<u64, String>,
+    ) -> Self {
         let (mut daemons, mut logs) = (BTreeMap::new(), BTreeMap::new());
         let mut mesh = Self::default();
         mesh.more[0] = overview.more_nodes;
+        let heard: BTreeSet<_> =
+            overview.nodes.iter().filter(|row| row.fault.is_none()).map(|row| row.node).collect();
+        let is_away = |node| overview.more_nodes == 0 && !heard.contains(&node);
         for row in &overview.nodes {
             // An answer that is missing makes an older one count less.
             let age_ms = if row.fault.is_some() { row.age_ms.max(1) } else { 0 };
             let Some(activity) = &row.activity else { continue };
             for daemon in &activity.daemons {
-                put(&mut daemons, daemon.name.clone(), age_ms, daemon.clone());
+                let mut daemon = daemon.clone();
+                if row.fault.is_some() || daemon.host.is_some_and(is_away) {
+                    "unknown".clone_into(&mut daemon.phase);
+                }
+                put(&mut daemons, daemon.name.clone(), age_ms, daemon);
             }
             for log in &activity.logs {
                 let key = (log.name.clone(), log.id.clone());
-                put(&mut logs, key, age_ms, Log { leader: row.node, row: log.clone() });
+                let silence =
+                    row.fault.as_ref().map(|_| "old: its leader does not answer".to_owned());
+                let log = LogRow { fault: silence.or(log.fault.clone()), ..log.clone() };
+                put(&mut logs, key, age_ms, Log { leader: row.node, row: log });
             }
             mesh.more[1] += activity.more_daemons;
             mesh.more[2] += activity.more_logs;
@@ -143,11 +158,17 @@ impl Mesh {
         mesh.daemons.sort_by_cached_key(|daemon| natural(&daemon.name));
         mesh.logs.sort_by_cached_key(|log| natural(&log.row.name));
         mesh.actions.sort_by_key(|(node, action)| (u64::MAX - action.at_ms, *node, action.id));
-        mesh.list_nodes(overview.nodes, names);
+        mesh.list_nodes(overview.nodes, verdict, names);
+        mesh.adopt_names(verdict);
         mesh
     }
 
-    fn list_nodes(&mut self, rows: Vec<NodeRow>, names: &mut BTreeMap<u64, String>) {
+    fn list_nodes(
+        &mut self,
+        rows: Vec<NodeRow>,
+        verdict: &net_health::Verdict,
+        names: &mut BTreeMap<u64, String>,
+    ) {
         for row in &rows {
             if let Some(machine) = &row.machine
                 && (names.len() < MAX_KNOWN_NAMES || names.contains_key(&row.node))
@@ -158,10 +179,14 @@ impl Mesh {
         let known: BTreeSet<u64> = rows.iter().map(|row| row.node).collect();
         let has_all = self.more[0] == 0;
         let members = self.logs.iter().flat_map(|log| log.row.members.iter().copied());
+        let members = members.chain(verdict.nodes.iter().map(|node| node.node));
         let gone: BTreeSet<u64> =
             members.filter(|member| has_all && !known.contains(member)).collect();
         let gone = gone.into_iter().map(|node| {
-            let machine = names.get(&node).cloned();
+            let machine = names
+                .get(&node)
+                .or_else(|| Some(&verdict.nodes.iter().find(|it| it.node == node)?.name))
+                .cloned();
             (State::Gone, NodeRow { node, machine, ..NodeRow::default() })
         });
         let mut hosted = BTreeMap::<u64, usize>::new();
@@ -215,9 +240,15 @@ impl Mesh {
     }
 
     /// Takes over the names of a verdict, which knows those of a cluster.
-    pub(crate) fn adopt_names(&mut self, verdict: &net_health::Verdict) {
+    fn adopt_names(&mut self, verdict: &net_health::Verdict) {
         let named = verdict.nodes.iter().filter(|node| node.name != NodeId(node.node).to_string());
         self.labels.extend(named.map(|node| (node.node, node.name.clone())));
+        let names = net_health::Names(
+            self.labels.iter().map(|(id, name)| (NodeId(*id), name.clone())).collect(),
+        );
+        for (_, action) in &mut self.actions {
+            action.reason = names.apply(&action.reason);
+        }
     }
 
     /// The first digits of a node's id, which commands accept.

@@ -151,8 +151,7 @@ impl Model {
         match answer {
             Ok(mut overview) => {
                 let (verdict, asked) = (std::mem::take(&mut overview.verdict), overview.asked);
-                self.mesh = Mesh::new(overview, &mut self.names);
-                self.mesh.adopt_names(&verdict);
+                self.mesh = Mesh::new(overview, &verdict, &mut self.names);
                 self.rates = self.rates.after(&self.mesh);
                 self.failures = failures(&self.mesh, &verdict, asked, self.program);
                 self.status = verdict.status;
@@ -191,6 +190,12 @@ impl Model {
     /// The thing whose page is open.
     pub fn open(&self) -> Option<&Id> {
         self.page.as_ref().map(|page| &page.of)
+    }
+
+    /// Whether daemons and logs may be missing: only their leaders report them.
+    pub(crate) fn is_partial(&self) -> bool {
+        !matches!(self.status, Status::Healthy | Status::Degraded)
+            || self.mesh.nodes.iter().any(|node| node.current().is_none())
     }
 
     /// The thing that keys act on.

@@ -73,7 +73,10 @@ pub(crate) fn list(model: &Model) -> List {
             return model.supplied.clone().unwrap_or_default();
         }
     };
-    List { rows, more, ..List::new(columns) }
+    let is_partial = model.is_partial() && matches!(model.view(), View::Daemons | View::Logs);
+    let note = is_partial
+        .then(|| "Rows without a leader that answers are missing. See 4 Failures".to_owned());
+    List { rows, more, note, ..List::new(columns) }
 }
 
 /// The state of a node in words.

@@ -158,7 +158,8 @@ impl<R: Reader> Channels<R> {
         options: SubscribeOptions,
         reader: R,
     ) -> Result<SubscriptionId, SubscribeError> {
-        cx.check_own_right(Verb::Subscribe, pattern.as_str().trim_start_matches('/'))?;
+        let verb = if options.group.is_empty() { Verb::Subscribe } else { Verb::Consume };
+        cx.check_own_right(verb, pattern.as_str().trim_start_matches('/'))?;
         let (subscribing, mut reach) = self.subscribing(cx);
         let id = subscribing.subscribe(&mut reach, pattern, options, reader);
         self.settle(cx);

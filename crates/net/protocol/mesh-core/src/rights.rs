@@ -20,6 +20,8 @@ pub enum Verb {
     Publish,
     /// Subscribes to a channel.
     Subscribe,
+    /// Joins a queue group of a channel, and so takes events from its other members. Includes `Subscribe`.
+    Consume,
     /// Answers the calls of a method, or reserves a resource.
     Serve,
     /// Calls a method.
@@ -31,6 +33,7 @@ impl Verb {
         match self {
             Self::Publish => "publish",
             Self::Subscribe => "subscribe",
+            Self::Consume => "consume",
             Self::Serve => "serve",
             Self::Call => "call",
         }
@@ -39,8 +42,8 @@ impl Verb {
     /// Whether nodes that do this and `other` with one name must know each other. Servers share reservations.
     fn meets(self, other: Self) -> bool {
         match self {
-            Self::Publish => other == Self::Subscribe,
-            Self::Subscribe => other == Self::Publish,
+            Self::Publish => matches!(other, Self::Subscribe | Self::Consume),
+            Self::Subscribe | Self::Consume => other == Self::Publish,
             Self::Serve => matches!(other, Self::Call | Self::Serve),
             Self::Call => other == Self::Serve,
         }
@@ -68,7 +71,8 @@ impl FromIterator<(Verb, String)> for Rights {
 impl Rights {
     /// Fails unless one of the rights covers a name.
     pub fn check(&self, verb: Verb, name: &str) -> Result<(), NoRight> {
-        match self.0.iter().any(|(own, prefix)| *own == verb && name.starts_with(prefix)) {
+        let covers = |own: Verb| own == verb || (own, verb) == (Verb::Consume, Verb::Subscribe);
+        match self.0.iter().any(|(own, prefix)| covers(*own) && name.starts_with(prefix)) {
             true => Ok(()),
             false => Err(NoRight { verb, name: name.to_owned() }),
         }

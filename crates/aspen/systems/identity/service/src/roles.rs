@@ -21,7 +21,7 @@ impl UserRole {
         let texts = match self {
             Self::Admin => "admin",
             Self::Developer => {
-                "full: log-full: daemon: job: repo-write: pipelines publish: subscribe: serve: call: policy:developer"
+                "full: log-full: daemon: job: repo-write: pipelines publish: subscribe: consume: serve: call: policy:developer"
             }
             Self::Viewer => "read: log-read: repo-read: subscribe: policy:viewer",
         };

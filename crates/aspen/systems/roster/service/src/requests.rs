@@ -10,9 +10,10 @@ use net_types::limits::MAX_ANNOUNCEMENT_BYTES;
 use crate::limits::{MAX_DEPARTURES, MAX_NAME_BYTES, MAX_TOPICS, PAGE_PROGRAMS};
 
 /// The scopes of the rights that programs check among themselves.
-pub(crate) const VERBS: [(Scope, Verb); 4] = [
+pub(crate) const VERBS: [(Scope, Verb); 5] = [
     (Scope::Publish, Verb::Publish),
     (Scope::Subscribe, Verb::Subscribe),
+    (Scope::Consume, Verb::Consume),
     (Scope::Serve, Verb::Serve),
     (Scope::Call, Verb::Call),
 ];

@@ -12,10 +12,10 @@ use net_types::limits::MAX_PEER_ADDRS;
 use net_types::{is_claimable, lock};
 use rand_core::{OsRng, RngCore};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::limits::{
-    MAX_NAME_BYTES, PAGE_PROGRAMS, PROGRAM_TTL, SWEEP_INTERVAL, SYNC_PAUSE, SYNC_WAIT,
+    FILL_TIME, MAX_NAME_BYTES, PAGE_PROGRAMS, PROGRAM_TTL, SWEEP_INTERVAL, SYNC_PAUSE, SYNC_WAIT,
 };
 use crate::roster::{Registration, Roster};
 use crate::{
@@ -28,10 +28,14 @@ pub type Settings = ();
 
 /// What the roster adds to a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
-    let keeper =
-        Arc::new(Keeper { site: site.clone(), roster: Mutex::new(None), changed: Notify::new() });
+    let keeper = Arc::new(Keeper {
+        site: site.clone(),
+        roster: Mutex::new(None),
+        filled_at: Mutex::new(None),
+        changed: Notify::new(),
+    });
     let part = Part::service(RosterService(keeper.clone()));
-    Ok(part.work(async move { keeper.site.while_leading(|_| keeper.lead()).await }))
+    Ok(part.work(async move { keeper.site.while_leading(|term| keeper.lead(term)).await }))
 }
 
 struct RosterService(Arc<Keeper>);
@@ -50,6 +54,8 @@ struct Keeper {
     site: Site,
     /// `None` unless this node leads.
     roster: Mutex<Option<Roster>>,
+    /// When the programs of the former leader are in the roster.
+    filled_at: Mutex<Option<Instant>>,
     changed: Notify,
 }
 
@@ -74,7 +80,8 @@ impl Keeper {
         })
     }
 
-    async fn lead(&self) {
+    async fn lead(&self, term: u64) {
+        *lock(&self.filled_at) = (term > 1).then(|| Instant::now() + FILL_TIME);
         // Random, since a restored cluster repeats terms.
         *lock(&self.roster) = Some(Roster::new(OsRng.next_u64(), self.site.mesh.node_id()));
         let _term = Term(self);
@@ -192,6 +199,10 @@ async fn sync(
         }
         Ok::<_, ApiError>(())
     })??;
+    let filled_at = *lock(&keeper.filled_at);
+    if let Some(at) = filled_at.filter(|_| cursor == crate::RosterCursor::default()) {
+        sleep_until(at).await;
+    }
     let end = Instant::now() + Duration::from_millis(wait_ms).min(SYNC_WAIT);
     loop {
         let (changed, pause) = (keeper.changed.notified(), sleep(SYNC_PAUSE));

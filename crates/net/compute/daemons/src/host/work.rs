@@ -103,7 +103,7 @@ impl<W: World> Host<W> {
         let (own, is_emitted) = (self.world.own(), !self.owes);
         let hand = move |history: &History| {
             let spec = history.spec.as_ref().filter(|spec| spec.target == Some(heir))?;
-            let reason = &spec.last_move.as_ref()?.reason;
+            let reason = &spec.next_move.as_ref()?.reason;
             let text = format!("moved from {} to {}: {reason}", NodeId(own), NodeId(heir));
             let handed = Record::Handed { incarnation: history.incarnation, heir, is_emitted };
             (history.host == Some(own)).then(|| vec![Record::Noted { text }, handed])

@@ -232,7 +232,12 @@ impl Survey {
         if is_slow(host) {
             return propose(there, format!("{from} is slow"), f64::MAX / 2.0);
         }
-        let (reason, gain) = compare(here, there).ok_or("no other node is clearly better")?;
+        let (reason, gain) = compare(here, there).ok_or_else(|| {
+            match scores.iter().filter(is_open).any(|it| compare(here, it).is_some()) {
+                true => "a better node has only just started, or is avoided",
+                false => "no other node is clearly better",
+            }
+        })?;
         match daemon.rest_secs {
             // A busy daemon relieves its host most.
             0 => {

@@ -140,7 +140,7 @@ pub(crate) async fn explain(
     let decide =
         |survey: &Survey, subject: &Subject<'_>| (survey.scores(subject), survey.judge(subject));
     let (scores, verdict) = about(nodes, (name, spec, history.host), REPORT_TIME, decide).await;
-    let moving = spec.last_move.as_ref().filter(|_| spec.target.is_some());
+    let moving = spec.next_move.as_ref();
     let outlook = match (moving, &nodes.reconciler().conditions().freeze, verdict) {
         _ if !spec.is_running => "it is stopped".to_owned(),
         (Some(change), ..) => format!("it is moving to {}: {}", NodeId(change.to), change.reason),

@@ -75,6 +75,7 @@ fn operate(terminal: &Terminal, keys: &[&str], preview: &str) {
 }
 
 #[test]
+#[ignore = "starts nine nodes: .ci/nightly runs it"]
 fn keys_stop_move_drain_and_scale_on_nine_nodes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

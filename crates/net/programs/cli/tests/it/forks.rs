@@ -113,3 +113,24 @@ fn one_replica_gets_all_events_of_a_key() {
     );
     assert_eq!(code(folder, "daemon fork counter --name copy"), 1);
 }
+
+#[test]
+fn a_crashing_replica_shows_in_its_group_moves_and_keeps_its_pin() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let first = Running::start(folder, "default", None);
+    ask(folder, &format!("daemon run {} --input clicks --replicas 2", frail(folder)));
+    let second = Running::start(folder, "second", Some(&first));
+    ask(folder, "log append clicks a poison");
+    until(folder, &["daemon", "status", "frail"], |it| {
+        it["replica_problems"].to_string().contains("frail/1: event 1")
+    });
+    for name in ["frail/1", "frail"] {
+        ask(folder, &format!("daemon migrate {name} --to {}", second.node));
+    }
+    ask(folder, "daemon stop frail");
+    until(folder, &["daemon", "status", "frail/1"], |it| it["state"] == "stopped");
+    ask(folder, "daemon start frail");
+    let all = until(folder, &["daemon", "ls"], |all| all[1]["node"].is_string());
+    assert_eq!([&all[0]["node"], &all[1]["node"]], [&second.node; 2]);
+}

@@ -1,7 +1,7 @@
-//! `daemon why` and `daemon lineage`.
+//! `daemon status`, `daemon why` and `daemon lineage`.
 
 use data_encoding::HEXLOWER;
-use net_daemons::{Ancestor, Daemons, NodeScore};
+use net_daemons::{Ancestor, Daemons, NodeScore, group_of};
 use net_node::NodeId;
 use serde_json::{Value, json};
 
@@ -104,4 +104,25 @@ pub(super) async fn lineage(
         ))),
         None => Ok(()),
     }
+}
+
+/// A daemon. The first replica has the name of its group, so it also tells how the others are.
+pub(super) async fn status(daemons: &Daemons, name: &str) -> Result<Value, Failure> {
+    let first = daemons.show(name).await?;
+    let mut status = super::shown(&first);
+    if first.settings.replicas > 1 && group_of(name).1 == 0 {
+        let (mut lag, mut problems) = (first.lag, Vec::new());
+        for name in (1..first.settings.replicas).map(|index| format!("{name}/{index}")) {
+            let found = daemons.show(&name).await;
+            lag = lag.zip(found.as_ref().ok().and_then(|it| it.lag)).map(|(a, b)| a.max(b));
+            let problem = found.map_or_else(
+                |error| Some(error.to_string()),
+                |it| it.reason.or((it.phase != first.phase).then_some(it.phase)),
+            );
+            problems.extend(problem.map(|problem| format!("{name}: {problem}")));
+        }
+        status["lag"] = json!(lag);
+        status["replica_problems"] = json!((!problems.is_empty()).then(|| problems.join("; ")));
+    }
+    Ok(status)
 }

@@ -23,7 +23,10 @@ pub struct Publish {
     /// Publish a file as one event, up to 1 MiB; "-" reads stdin
     #[arg(long, conflicts_with = "events")]
     pub file: Option<PathBuf>,
-    /// Time to wait for the first subscriber
+    /// Publish nothing until so many subscribers have connected. Slower subscribers miss the first events
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub subscribers: std::num::NonZeroUsize,
+    /// Time to wait for these subscribers
     #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
     pub wait: Duration,
 }

@@ -62,7 +62,11 @@ fn summary(model: &Model) -> Vec<(String, Tone)> {
     phases.sort_by_key(|(phase, count)| (*phase != "running", usize::MAX - count));
     let phases: Vec<String> =
         phases.iter().map(|(phase, count)| format!("{} {phase}", Number(*count as u64))).collect();
-    let colon = if phases.is_empty() { "" } else { ": " };
+    let colon = match (phases.is_empty(), model.is_partial()) {
+        (false, _) => ": ",
+        (true, true) => " seen",
+        (true, false) => "",
+    };
     parts.push((clean(&format!("{daemons}{colon}{}", phases.join(", "))), Tone::Plain));
     parts
 }

@@ -123,6 +123,9 @@ fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
     let lines = match model.view() {
         _ if fault.is_some() => ["Cannot tell:".to_owned(), fault.clone().unwrap_or_default()],
         _ if !is_heard => ["Asking the nodes …".to_owned(), String::new()],
+        View::Daemons | View::Logs if model.is_partial() => {
+            ["Cannot tell.".to_owned(), String::new()]
+        }
         _ if !filter.is_empty() => {
             [format!("Nothing matches {filter:?}."), "Esc removes the filter.".to_owned()]
         }

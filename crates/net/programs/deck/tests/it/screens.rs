@@ -75,7 +75,10 @@ fn the_failures_are_the_faults_of_the_verdict() {
     let mut model = model(mesh);
     keys(&mut model, "4");
     let shown = screen(&mut model, 80, 24);
-    assert_eq!(shown[0], "unhealthy: 2 failures · 3 nodes, 1 away · 2 daemons: 2 running");
+    assert_eq!(
+        shown[0],
+        "unhealthy: 2 failures · 3 nodes, 1 away · 2 daemons: 1 running, 1 unknown"
+    );
     assert_eq!((&*shown[3], &*shown[4]), ("> db-3 does not answer", "    net-mesh node health"));
     assert_eq!(shown[5], "  logs 1 log lacks copies (totals)");
     assert_eq!((&*shown[6], &*shown[7]), ("    net-mesh log status totals", ""));
@@ -138,7 +141,13 @@ fn the_first_line_says_what_is_urgent() {
 
 #[test]
 fn empty_lists_say_what_to_type() {
-    let mut model = model(Overview { verdict: verdict(Vec::new()), ..Overview::default() });
+    let mut mesh = Overview { verdict: verdict(Vec::new()), ..Overview::default() };
+    let mut outage = model(mesh.clone());
+    keys(&mut outage, "2");
+    let shown = screen(&mut outage, 80, 24);
+    assert!(shown[0].contains("3 nodes, 3 away") && shown[3] == "Cannot tell.", "{shown:#?}");
+    mesh.verdict.nodes.clear();
+    let mut model = model(mesh);
     for (view, expected) in
         [("2", "net-mesh daemon run"), ("3", "net-mesh log append"), ("4", "Nothing")]
     {

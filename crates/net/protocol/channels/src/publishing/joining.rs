@@ -139,7 +139,8 @@ impl Publishing {
         if !config.visibility.reaches(work.cx.subnet(), listener) {
             return Err(Reason::OutOfReach);
         }
-        let right = work.cx.check_right(entity, Verb::Subscribe, config.name.as_str());
+        let verb = if ask.group.is_empty() { Verb::Subscribe } else { Verb::Consume };
+        let right = work.cx.check_right(entity, verb, config.name.as_str());
         right.map_err(|_| Reason::Unauthorized)?;
         let (access, claim) = (self.access(config), (entity, Scope::SUBSCRIBE, &config.name));
         let (now, chain) = (work.cx.now(), ask.chain.as_ref());

@@ -48,8 +48,9 @@ impl Guest {
     }
 
     fn allow(&self, peer: &Self, prefix: Option<&str>) {
-        let rights =
-            prefix.map(|prefix| ALL.iter().map(|verb| (*verb, prefix.to_owned())).collect());
+        let is_own = self.0.node_id() == peer.0.node_id();
+        let verbs = ALL.into_iter().chain(is_own.then_some(Verb::Consume));
+        let rights = prefix.map(|prefix| verbs.map(|verb| (verb, prefix.to_owned())).collect());
         self.0.with_protocol(self.1, |_, cx| cx.set_rights(peer.0.entity_id(), rights));
     }
 
@@ -57,7 +58,7 @@ impl Guest {
         let body = other.0.until(|node| node.with_protocol(other.1, |own, _| own.0.clone())).await;
         let (peer, entity, topic) = (other.0.node_id(), other.0.entity_id(), Topic::CHANNELS);
         self.0.with_protocol(self.1, |_, cx| {
-            cx.report(PeerEvent::Announced { peer, entity, topic, body })
+            cx.report(PeerEvent::Announced { peer, entity, topic, body });
         });
     }
 }
@@ -99,6 +100,8 @@ async fn the_publisher_checks_each_subscription_and_ends_it_with_the_right() {
     liar.hear_channels_of(&honest).await;
     let refused = liar.0.subscribe("other", patient()).await.err();
     assert_eq!(refused, Some(SubscribeError::Refused(Reason::Unauthorized)));
+    let group = SubscribeOptions { group: "workers".into(), ..patient() };
+    assert_eq!(liar.0.subscribe("own", group).await.err(), refused);
     let names = liar.0.channels_of(honest.0.node_id(), Duration::from_secs(60)).await.unwrap();
     assert_eq!(names, [own.name().clone()]);
     let _events = liar.0.subscribe("own", patient()).await.unwrap();

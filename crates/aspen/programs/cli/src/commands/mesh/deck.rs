@@ -95,7 +95,12 @@ impl<'c> Cluster<'c> {
             (self.client, query.filter.split_whitespace().next().unwrap_or_default());
         match query.view {
             TOP => crate::commands::top::tab(client, query.width).await,
-            KEYS => tabs::keys(client, prefix).await,
+            KEYS => tabs::keys(client, prefix).await.map_err(|failure| match failure.exit {
+                Exit::Denied => Failure::other(
+                    "the token may not read all these keys. Type / and a prefix that it allows",
+                ),
+                _ => failure,
+            }),
             JOBS => tabs::jobs(client).await,
             PIPELINES => tabs::pipelines(client, prefix).await,
             View::Blobs => {

@@ -69,23 +69,29 @@ fn events_pass_between_tokens_until_one_is_revoked() {
     let [sensor, screen, other] =
         [("sensor", "publish:heat/"), ("screen", "subscribe:heat/"), ("other", "full:")]
             .map(|(name, right)| login(&node, name, right));
+    let worker = login(&node, "worker", "consume:heat/");
     let mut command = node.command(crate::cli::program());
     command
-        .args(["--ticket", &screen, "sub", "heat/"])
+        .args(["--ticket", &worker, "sub", "heat/", "--group", "workers"])
         .stdout(File::create(node.path("events")).unwrap());
     let mut subscriber = command.spawn().unwrap();
+    assert_eq!(
+        node.cli(&format!("--ticket {sensor} pub heat/roof 20 --subscribers 2 --wait 3s")).code,
+        3
+    );
     node.json(&format!("--ticket {sensor} pub heat/roof 21 --wait 1m"));
     until("the event", || (fs::read(node.path("events")).unwrap() == b"21\n").then_some(()));
     for (login, line) in [
         (&sensor, "pub door 1"),
         (&sensor, "sub heat/"),
         (&screen, "sub /"),
+        (&screen, "sub heat/ --group workers"),
         (&other, "pub heat/a 1"),
     ] {
         let ran = node.cli(&format!("--ticket {login} {line}"));
         assert!(ran.code == 5 && ran.stderr.contains("capability"), "{line}: {}", ran.stderr);
     }
-    node.json("token revoke screen");
+    node.json("token revoke worker");
     assert_eq!(until("the end", || subscriber.try_wait().unwrap()).code(), Some(5));
 }
 

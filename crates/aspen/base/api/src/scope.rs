@@ -46,7 +46,8 @@ numbers! {
         Publish = 8 as "publish",
         /// Channels, to subscribe to them.
         Subscribe = 9 as "subscribe",
-        /// Methods of programs, such as `greeter.hello`, to answer their calls. Also resources, to reserve them.
+        /// Methods of programs, such as `greeter.hello`, to answer their calls. Also resources, to reserve
+        /// them.
         Serve = 10 as "serve",
         /// Methods of programs, to call them.
         Call = 11 as "call",

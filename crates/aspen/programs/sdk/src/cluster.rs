@@ -162,8 +162,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a node that publishes, subscribes, serves and calls, as far as the token allows. It ends with this
-    /// connection.
+    /// Starts a node that publishes, subscribes, serves and calls, as far as the token allows. It ends with
+    /// this connection.
     pub async fn node(&self) -> Result<Node, Error> {
         let program = Program::join(self.client()).await.map_err(of_cluster)?;
         // The node keeps the connection, which follows changes of the mesh secret.

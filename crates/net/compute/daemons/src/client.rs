@@ -89,8 +89,8 @@ impl Daemons {
         self.wish(name, OrderKind::Update { program: program.to_owned() }).await
     }
 
-    /// Moves a daemon to a node, and keeps it there until [`Daemons::unpin`]. Returns at once; [`Daemons::show`]
-    /// says when it is there.
+    /// Moves a daemon to a node, and keeps it there until [`Daemons::unpin`]. Returns at once;
+    /// [`Daemons::show`] says when it is there.
     pub async fn move_to(&self, name: &str, node: NodeId) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Move { to: node.0 }).await
     }

@@ -1,7 +1,8 @@
 //! Forks: daemons that begin with the state of another daemon.
 //!
-//! A node that can run both programs repeats the parent's steps, as a standby does, so the parent neither pauses
-//! nor has to run. The parent's key signs the fork point, and the fork keeps the proofs of all its ancestors.
+//! A node that can run both programs repeats the parent's steps, as a standby does, so the parent neither
+//! pauses nor has to run. The parent's key signs the fork point, and the fork keeps the proofs of all its
+//! ancestors.
 //!
 //! Invariant: a fork needs nothing of its parent later: it has its own names for its program and its state.
 
@@ -133,7 +134,8 @@ fn keys(world: &impl World, daemon: &str) -> EntityKeypair {
     EntityKeypair::from_seed(world.seed(daemon))
 }
 
-/// Copies the state of a parent. Returns the fork's settings with the new proof, and the records that follow them.
+/// Copies the state of a parent. Returns the fork's settings with the new proof, and the records that follow
+/// them.
 pub(crate) fn first_records<'a, W: World>(
     world: &'a W,
     parent: &'a str,

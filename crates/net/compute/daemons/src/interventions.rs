@@ -69,7 +69,8 @@ impl Interventions {
         }
     }
 
-    /// Restarts the working daemons of a node from their saved states, one at a time. Stops at the first failure.
+    /// Restarts the working daemons of a node from their saved states, one at a time. Stops at the first
+    /// failure.
     pub async fn restart_all(&self, node: NodeId) -> Result<(), DaemonsError> {
         for daemon in self.daemons_of(node).await?.into_iter().filter(DaemonInfo::works) {
             check_freeze(&self.0).await?;
@@ -98,7 +99,8 @@ impl Interventions {
         Ok(())
     }
 
-    /// Takes a node off the avoid lists of all nodes, or empties the lists. The list of a node that is away does not count.
+    /// Takes a node off the avoid lists of all nodes, or empties the lists. The list of a node that is away
+    /// does not count.
     pub async fn stop_avoiding(&self, node: Option<NodeId>) -> Result<(), DaemonsError> {
         let (node, runners) = (node.map(|node| node.0), self.0.runners());
         let calls: Vec<_> = runners
@@ -118,7 +120,8 @@ impl Interventions {
         }
     }
 
-    /// Has the target of a move take the daemon without its host. The history fences that host, as after a failure.
+    /// Has the target of a move take the daemon without its host. The history fences that host, as after a
+    /// failure.
     pub async fn force_cutover(&self, name: &str, to: NodeId) -> Result<(), DaemonsError> {
         let gone = self.moving(name, to).await?;
         self.0

@@ -241,7 +241,8 @@ pub struct DaemonInfo {
     /// Whether the number of replicas is changing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_scaling: bool,
-    /// Events of all inputs that it has yet to pass, those of other replicas included. `None` if that is unknown.
+    /// Events of all inputs that it has yet to pass, those of other replicas included. `None` if that is
+    /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
     /// The event at which its program crashes, which [`Daemons::skip`](crate::Daemons::skip) takes.

@@ -51,7 +51,8 @@ async fn execute(
     Ok(Vec::new())
 }
 
-/// Takes the replicas of some logs from a node, and waits until they are gone. Without force, no name means all.
+/// Takes the replicas of some logs from a node, and waits until they are gone. Without force, no name means
+/// all.
 async fn evict(logs: &Logs, node: NodeId, names: &str, is_forced: bool) -> Failures {
     let mut names: Vec<String> = names.split_whitespace().map(str::to_owned).collect();
     if names.is_empty() && !is_forced {

@@ -40,7 +40,8 @@ pub enum Author {
 }
 
 impl Author {
-    /// The person behind an entry. Administrators choose the names of operators, so the token's name comes first.
+    /// The person behind an entry. Administrators choose the names of operators, so the token's name comes
+    /// first.
     pub fn with_holder(&self, holder: Option<&str>) -> String {
         match (self, holder) {
             (Self::Operator(name), Some(holder)) if name != holder => {

@@ -30,8 +30,8 @@ const NEXT_SUBSCRIBER: Duration = Duration::from_millis(500);
 /// Time between two counts of the subscribers.
 const COUNT_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Waits for the subscribers that the command asks for, and then until no more join. Subscribers announce nothing,
-/// so a publisher cannot know whether one is still on its way.
+/// Waits for the subscribers that the command asks for, and then until no more join. Subscribers announce
+/// nothing, so a publisher cannot know whether one is still on its way.
 async fn await_subscribers(publisher: &Publisher, options: &Publish) -> Result<(), Failure> {
     let Publish { channel, subscribers, wait, .. } = options;
     let enough = async {

@@ -1,7 +1,7 @@
 //! `reserve` and `reservations`: nodes take turns with a resource.
 //!
-//! Invariants: a node claims only after it has heard the claims that its gate knows; the command is stopped when
-//! another node turns out to be ahead.
+//! Invariants: a node claims only after it has heard the claims that its gate knows; the command is stopped
+//! when another node turns out to be ahead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

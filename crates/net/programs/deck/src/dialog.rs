@@ -1,6 +1,7 @@
 //! Keys that change the mesh: choose, see the preview, agree, see the result.
 //!
-//! Invariant: an operation keeps the subject that was selected when its key was pressed, however the list changes.
+//! Invariant: an operation keeps the subject that was selected when its key was pressed, however the list
+//! changes.
 
 use net_daemons::group_of;
 use ratatui::crossterm::event::KeyCode;

@@ -9,8 +9,8 @@
 //! [`Model`] is what the screen shows. The model, the keys and the views are pure: tests use them without a
 //! terminal and without a mesh. [`run`] connects them. A program fills further tabs with a [`List`].
 //!
-//! Invariants: the mesh is asked once a second, and only while a screen is open. A list or a page is fetched only
-//! while it is shown. An [`Operation`] runs only after a person has seen its preview and agreed.
+//! Invariants: the mesh is asked once a second, and only while a screen is open. A list or a page is fetched
+//! only while it is shown. An [`Operation`] runs only after a person has seen its preview and agreed.
 
 mod dialog;
 mod failures;

@@ -159,7 +159,8 @@ impl List {
         Self { filter: query.filter.to_lowercase(), ..self }
     }
 
-    /// Adds a row with a unique `key`, by which the selection follows it. Rows beyond [`MAX_LIST_ROWS`] are counted.
+    /// Adds a row with a unique `key`, by which the selection follows it. Rows beyond [`MAX_LIST_ROWS`] are
+    /// counted.
     pub fn push(&mut self, key: impl Into<String>, tone: Tone, cells: impl Into<Vec<Cell>>) {
         let mut row = Row::new(Id::Entry(key.into()), tone, cells);
         row.cells.resize(self.columns.len(), Cell::default());

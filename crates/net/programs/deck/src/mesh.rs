@@ -1,7 +1,7 @@
 //! The mesh as one answer shows it: each daemon and log once, and the names of nodes.
 //!
-//! Invariant: what a silent node said last is marked as unknown, and stays only until another node says something
-//! about the same thing.
+//! Invariant: what a silent node said last is marked as unknown, and stays only until another node says
+//! something about the same thing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

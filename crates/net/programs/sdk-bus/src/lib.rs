@@ -7,6 +7,9 @@
 
 mod options;
 
+// Gives the NATS client the same build of this crate as the programs have.
+use time as _;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

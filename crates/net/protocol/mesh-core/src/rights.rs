@@ -1,10 +1,10 @@
 //! What nodes may do that have no mesh secret.
 //!
-//! A node with the secret may do everything. A [restricted](crate::EndpointConfig::is_restricted) node knows only
-//! the guest key, like its peers. An authority, such as a cluster, tells it the rights of each peer.
+//! A node with the secret may do everything. A [restricted](crate::EndpointConfig::is_restricted) node knows
+//! only the guest key, like its peers. An authority, such as a cluster, tells it the rights of each peer.
 //!
-//! Invariants: a restricted node answers the handshakes of listed peers alone; the sessions with a peer end when
-//! its rights change, so that no call or subscription outlives its right.
+//! Invariants: a restricted node answers the handshakes of listed peers alone; the sessions with a peer end
+//! when its rights change, so that no call or subscription outlives its right.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

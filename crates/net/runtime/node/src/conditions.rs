@@ -10,7 +10,8 @@ use net_rpc::{RpcFailure, Status};
 /// The kind of the refusal by a node that does not meet the condition of a call. The handler has not run.
 pub const NO_MATCH: &str = "no_match";
 
-/// Reads the condition of a call. Regular expressions are rejected: a hostile one could stop a node for seconds.
+/// Reads the condition of a call. Regular expressions are rejected: a hostile one could stop a node for
+/// seconds.
 pub fn parse_condition(text: &str) -> Result<Predicate, String> {
     if text.contains("=~") {
         return Err("the condition of a call cannot have =~. Use =, ^= or *=".to_owned());

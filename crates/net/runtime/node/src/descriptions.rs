@@ -1,8 +1,8 @@
 //! What methods say about themselves: shape, version and JSON schemas.
 //!
 //! A node announces `rpc.METHOD = VERSION SHAPE HASH` as metadata, with `-` for a missing part. The version is
-//! first, so that conditions can compare it. A unary method without a description announces nothing. Schemas are
-//! too long for announcements: callers fetch them.
+//! first, so that conditions can compare it. A unary method without a description announces nothing. Schemas
+//! are too long for announcements: callers fetch them.
 //!
 //! Invariant: only nodes that may call a method get its schemas.
 

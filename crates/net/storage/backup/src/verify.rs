@@ -168,7 +168,8 @@ impl Archive {
         };
         let sound = packs.iter().flat_map(slots).map(|(at, pack)| (pack, at));
         crate::prune::rewrite(&index, sound.filter(|it| !damaged.contains(it)).collect()).await?;
-        // A pack without a list may have the chunks that a backup lacks. A copy of its index file opens it again.
+        // A pack without a list may have the chunks that a backup lacks. A copy of its index file opens it
+        // again.
         let are_whole = verified.backups.iter().all(|(_, is_whole)| *is_whole);
         for pack in packs.into_iter().map(|number| &index.packs[number as usize]) {
             if are_whole || !pack.slots.is_empty() {

@@ -1,5 +1,5 @@
-//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the status page shows
-//! the same report.
+//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the status page
+//! shows the same report.
 
 use std::io::{IsTerminal, stdout};
 

@@ -8,7 +8,8 @@ numbers! {
     pub enum UserRole {
         /// Everything.
         Admin = 1 as "admin",
-        /// Changes keys, logs, daemons, jobs and repositories; publishes and calls. Runs commands only through pipelines.
+        /// Changes keys, logs, daemons, jobs and repositories; publishes and calls. Runs commands only through
+        /// pipelines.
         Developer = 2 as "developer",
         /// Reads keys, logs, channels and repositories.
         Viewer = 3 as "viewer",

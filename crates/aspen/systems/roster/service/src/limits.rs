@@ -15,9 +15,11 @@ pub const MAX_DEPARTURES: usize = 4_096;
 pub const MAX_NAME_BYTES: usize = 1_024;
 /// Longest wait of a request for changes.
 pub const SYNC_WAIT: Duration = Duration::from_secs(5);
-/// Time in which running programs find a new leader. A new program would miss subscribers and reservations before.
+/// Time in which running programs find a new leader. A new program would miss subscribers and reservations
+/// before.
 pub const FILL_TIME: Duration = Duration::from_secs(3);
-/// Least time between two looks of one program at the roster, so that a restless program costs the others little.
+/// Least time between two looks of one program at the roster, so that a restless program costs the others
+/// little.
 pub const SYNC_PAUSE: Duration = Duration::from_millis(20);
 /// Time without a request after which the leader drops a program.
 pub const PROGRAM_TTL: Duration = Duration::from_secs(20);

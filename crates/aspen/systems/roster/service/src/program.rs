@@ -17,8 +17,8 @@ use crate::{Announcement, GetProgramRights, SyncProgram, mesh_rights};
 /// Time between two attempts while no leader answers. It is well below the grace of a new roster.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// A node that publishes, subscribes, serves and calls as far as its token allows. It runs until its token ends,
-/// or until [`MeshNode::shutdown`]. Cheap to clone.
+/// A node that publishes, subscribes, serves and calls as far as its token allows. It runs until its token
+/// ends, or until [`MeshNode::shutdown`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Program {
     node: MeshNode,
@@ -143,7 +143,8 @@ impl Follower {
             }
             let pause = sleep(SYNC_PAUSE);
             match self.sync(wait).await {
-                // A request that does not wait is never given up, so a restless node still hears of revocations.
+                // A request that does not wait is never given up, so a restless node still hears of
+                // revocations.
                 Ok(has_more) => wait = if has_more { Duration::ZERO } else { SYNC_WAIT },
                 Err(error)
                     if matches!(error.code, ErrorCode::Unauthorized | ErrorCode::Forbidden) =>

@@ -76,7 +76,8 @@ record! {
     pub struct ProgramRights {
         /// The caller's rights for channels and calls.
         pub rights: Vec<NamedRight> [MAX_TOKEN_CAPABILITIES],
-        /// The key for the handshakes of programs, if the cluster admits guests. Otherwise it is the mesh secret.
+        /// The key for the handshakes of programs, if the cluster admits guests. Otherwise it is the mesh
+        /// secret.
         pub guest_key: Option<Bytes> [32],
     }
 
@@ -88,7 +89,8 @@ record! {
 }
 
 request! {
-    /// Asks what a program needs to start its node. `FORBIDDEN` if its token has no right for channels or calls.
+    /// Asks what a program needs to start its node. `FORBIDDEN` if its token has no right for channels or
+    /// calls.
     pub struct GetProgramRights {}
     number: family::PROGRAM, 0;
     reply: ProgramRights;

@@ -126,7 +126,8 @@ impl Keeper {
         Ok(name)
     }
 
-    /// Where peers may look for a program. Its own word must not send them to their loopback or link-local hosts.
+    /// Where peers may look for a program. Its own word must not send them to their loopback or link-local
+    /// hosts.
     fn address(&self, entity_id: EntityId, claimed: PeerAddr) -> PeerAddr {
         let seen = self.site.mesh.seen_at(entity_id.node_id());
         let seen = seen.map(|addr| (addr.ip().to_canonical(), addr.port()).into());

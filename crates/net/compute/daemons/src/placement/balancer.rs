@@ -1,7 +1,7 @@
 //! Moves daemons to better nodes, one at a time.
 //!
-//! The runner with the lowest id does so for the whole mesh. It keeps no state that matters: if two nodes believe
-//! that it is their turn, each waits while it sees a move of the other.
+//! The runner with the lowest id does so for the whole mesh. It keeps no state that matters: if two nodes
+//! believe that it is their turn, each waits while it sees a move of the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -55,7 +55,8 @@ impl Upload {
 }
 
 impl Peers {
-    /// Marks and deletes the unused uploads of a place. While a node is silent, it only removes marks, and fails.
+    /// Marks and deletes the unused uploads of a place. While a node is silent, it only removes marks, and
+    /// fails.
     pub(crate) async fn collect_cold(&self, place: &ColdPlace, now_ms: u64) -> BlobResult<()> {
         let (server, mut doubt) = (self.server(place).await?, None);
         for page in Upload::all(server.list(&place.space).await?).chunks(PAGE) {

@@ -1,6 +1,7 @@
 //! `deck` and `top`: the deck of the mesh, with the tabs of a cluster.
 //!
-//! Invariant: the cluster's tabs do not wait for access to the mesh, so `top` works with any token and in an outage.
+//! Invariant: the cluster's tabs do not wait for access to the mesh, so `top` works with any token and in an
+//! outage.
 
 use std::cell::RefCell;
 

@@ -128,9 +128,10 @@ fn a_crashing_replica_shows_in_its_group_moves_and_keeps_its_pin() {
     for name in ["frail/1", "frail"] {
         ask(folder, &format!("daemon migrate {name} --to {}", second.node));
     }
-    ask(folder, "daemon stop frail");
+    assert!(run(folder, &["daemon", "stop", "frail"]).status.success());
     until(folder, &["daemon", "status", "frail/1"], |it| it["state"] == "stopped");
-    ask(folder, "daemon start frail");
+    // It may report the next crash.
+    run(folder, &["daemon", "start", "frail"]);
     let all = until(folder, &["daemon", "ls"], |all| all[1]["node"].is_string());
     assert_eq!([&all[0]["node"], &all[1]["node"]], [&second.node; 2]);
 }

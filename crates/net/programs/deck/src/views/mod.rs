@@ -123,7 +123,7 @@ fn empty(model: &Model, area: Rect, buffer: &mut Buffer) {
     let lines = match model.view() {
         _ if fault.is_some() => ["Cannot tell:".to_owned(), fault.clone().unwrap_or_default()],
         _ if !is_heard => ["Asking the nodes …".to_owned(), String::new()],
-        View::Daemons | View::Logs if model.is_partial() => {
+        View::Daemons | View::Logs if model.is_partial() && filter.is_empty() => {
             ["Cannot tell.".to_owned(), String::new()]
         }
         _ if !filter.is_empty() => {

@@ -40,8 +40,8 @@ fn every_system_has_a_probe() {
         assert!(!probes.is_empty(), "add {}/probe.sh: see docs/design/drills.md", folder.display());
         for probe in probes {
             assert!(probe.has("write"), "the probe {} has no function `write`", probe.name);
-            // Only the proxy stores nothing.
-            assert!(probe.has("check") || probe.name == "proxy", "{} has no `check`", probe.name);
+            let stores_nothing = ["proxy", "roster"].contains(&probe.name.as_str());
+            assert!(probe.has("check") || stores_nothing, "{} has no `check`", probe.name);
         }
     }
 }

@@ -9,7 +9,27 @@ import { Queue } from "./queue.js";
 import type { Change, Entry } from "./records.js";
 import { type Stream, stream } from "./stream.js";
 import { Transaction } from "./transaction.js";
-import { encode, type Path, pathOf, seconds, type WaitOptions } from "./values.js";
+import { encode, type Path, pathOf, seconds, toJson, type WaitOptions } from "./values.js";
+
+/** How a query runs. */
+export interface SqlOptions extends WaitOptions {
+  /** Whether an incomplete answer is better than none. */
+  partial?: boolean;
+  /** Its time limit; 30 seconds unless it is set. */
+  timeoutMs?: number;
+}
+
+/** The answer to a query. Times are RFC 3339, decimals are text, and bytes are base64. */
+export interface SqlResult {
+  /** The names of the columns, in their order. */
+  columns: string[];
+  /** An object for each row. Cast integers above 2^53 to text. */
+  rows: Record<string, any>[];
+  /** The data that a partial answer lacks. */
+  missing: string[];
+  /** Other remarks about the answer. */
+  warnings: string[];
+}
 
 /** How to connect to a cluster. */
 export interface ConnectOptions extends WaitOptions {
@@ -160,6 +180,16 @@ export class Cluster implements AsyncDisposable {
   /** The jobs of the cluster: submit them, wait for their results, and list them. */
   get jobs(): Jobs {
     return new Jobs(now(this.#native, "jobs"));
+  }
+
+  /**
+   * Runs one query. `parameters` are the values of `$1`, `$2` and so on. With `partial`, logs that cannot be read do not
+   * fail it, and `missing` names them.
+   */
+  async sql(query: string, parameters: unknown[] = [], options: SqlOptions = {}): Promise<SqlResult> {
+    const given = [query, toJson(parameters), options.partial, seconds(options.timeoutMs)];
+    const answer: Omit<SqlResult, "rows"> & { rows: unknown[][] } = await run(this.#native, "sql", given, options);
+    return { ...answer, rows: answer.rows.map((row) => Object.fromEntries(answer.columns.map((name, at) => [name, row[at]]))) };
   }
 
   /** The commands of operators, signed with a key file. `program` is `aspen-cli`, if `PATH` lacks it. */

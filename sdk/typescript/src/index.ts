@@ -15,7 +15,7 @@ export { DoNotRetry, Interrupted, RunAgain, type Interruption, type JobContext, 
 export { Blobs, type PutOptions } from "./blobs.js";
 export { Bus, type BusFilter, type BusOptions, type BusPage, type BusStats } from "./bus.js";
 export { type CallOptions, Client, Duplex, Upload } from "./client.js";
-export { Cluster, type ConnectOptions, type LockOptions, type SetOptions } from "./cluster.js";
+export { Cluster, type ConnectOptions, type LockOptions, type SetOptions, type SqlOptions, type SqlResult } from "./cluster.js";
 export { type Daemon, type DaemonOptions, Daemons, type DaemonStatus } from "./daemons.js";
 export {
   CallFailed,

@@ -39,6 +39,7 @@ from ._async_help import Lock
 from ._daemons import Daemon
 from ._job_functions import JobContext
 from ._serving import caller, describe, takes_stream
+from ._sql import Rows
 from ._tools import Tool, tool
 from ._types import (
     Blob,
@@ -118,6 +119,7 @@ __all__ = [
     "Operator",
     "Queue",
     "RunAgain",
+    "Rows",
     "Service",
     "Stream",
     "Task",

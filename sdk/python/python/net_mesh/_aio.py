@@ -33,6 +33,7 @@ from ._async_help import Lock, Opening, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
 from ._serving import description_of, handler_of
+from ._sql import Rows
 from ._tools import Tool, tool_of
 from ._typed import check, convert
 from ._types import (
@@ -750,6 +751,13 @@ class Cluster:
     def jobs(self) -> Jobs:
         """The jobs of the cluster: submit them, wait for their results, and list them."""
         return Jobs(now(self._native.call("jobs")))
+
+    async def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
+        """Runs one query. ``parameters`` are the values of ``$1``, ``$2`` and so on.
+
+        With ``partial``, logs that cannot be read do not fail it, and :attr:`Rows.missing` names them.
+        """
+        return Rows(await self._native.call("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
         """The commands of operators, signed with a key file. ``program`` is ``aspen-cli``, if ``PATH`` lacks it."""

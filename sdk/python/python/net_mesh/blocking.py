@@ -33,6 +33,7 @@ from ._blocking_help import Lock, forget, keep, now, opening, serve
 from ._daemons import Daemon, hosting
 from ._json import encode, to_json
 from ._serving import description_of, handler_of
+from ._sql import Rows
 from ._tools import Tool, tool_of
 from ._typed import check, convert
 from ._types import (
@@ -749,6 +750,13 @@ class Cluster:
     def jobs(self) -> Jobs:
         """The jobs of the cluster: submit them, wait for their results, and list them."""
         return Jobs(now(self._native.call_blocking("jobs")))
+
+    def sql(self, query: str, *parameters: Any, partial: bool = False, timeout: Optional[float] = None) -> Rows:
+        """Runs one query. ``parameters`` are the values of ``$1``, ``$2`` and so on.
+
+        With ``partial``, logs that cannot be read do not fail it, and :attr:`Rows.missing` names them.
+        """
+        return Rows(self._native.call_blocking("sql", query, to_json(list(parameters)), partial, timeout))
 
     def operator(self, key: Optional[_Path] = None, *, program: Optional[_Path] = None) -> Operator:
         """The commands of operators, signed with a key file. ``program`` is ``aspen-cli``, if ``PATH`` lacks it."""

@@ -62,6 +62,8 @@ pub mod family {
     pub const CI: u16 = 740;
     /// Backups.
     pub const BACKUP: u16 = 750;
+    /// Indexes for SQL.
+    pub const SQL: u16 = 760;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -75,6 +77,7 @@ pub mod family {
             CLUSTER => "the membership service",
             STATUS => "the status page",
             MESH => "the mesh-secret service",
+            SQL => "the SQL service",
             TABLE => "the table service",
             IDENTITY => "the identity service",
             INVITATION => "the invitation service",

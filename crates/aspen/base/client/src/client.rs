@@ -161,6 +161,11 @@ impl Client {
         &self.requests.routing.node
     }
 
+    /// The record of its token, for services of the mesh that check it themselves.
+    pub fn token(&self) -> Option<&Bytes> {
+        self.requests.routing.token.as_ref()
+    }
+
     /// Ends all sessions. Requests under way fail.
     pub async fn shutdown(&self) {
         self.requests.routing.node.shutdown().await;

@@ -24,7 +24,7 @@ pub(crate) struct Routing {
     pub(crate) node: MeshNode,
     service: ServiceName,
     waits: ServiceName,
-    token: Option<Bytes>,
+    pub(crate) token: Option<Bytes>,
     should_follow_leader: bool,
     pub(crate) peers: Mutex<Peers>,
     /// The presumed leader: the peer that last answered as the leader, or was reported to lead.

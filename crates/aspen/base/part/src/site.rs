@@ -14,7 +14,9 @@ use bytes::Bytes;
 use net_blobs::{BlobKey, Blobs};
 use net_disk::Room;
 use net_node::MeshNode;
+use net_redex::Logs;
 use tokio::runtime::Handle;
+use tokio::sync::SetOnce;
 
 use crate::Tables;
 
@@ -76,6 +78,8 @@ pub struct Site {
     pub freeze_rows: Freezer,
     /// The blobs that the members store for each other. They answer once the node has started.
     pub blobs: Blobs,
+    /// The logs as this member stores them, once it has opened them.
+    pub logs: Arc<SetOnce<Logs>>,
     /// The key that encrypts the blobs on this node's disk, if they are encrypted. The system that has the seal
     /// key sets it.
     pub blob_key: Option<BlobKey>,

@@ -74,6 +74,7 @@ pub async fn site(
             Box::pin(ready(Err(aspen_api::invalid("only a node makes backups"))))
         }),
         blobs: Blobs::through(&mesh, mesh.node_id()),
+        logs: Arc::default(),
         blob_key: None,
         room: net_disk::Room::default(),
         pool: tokio::runtime::Handle::current(),

@@ -6,7 +6,7 @@ use aspen_api::service::Caller;
 use aspen_api::{ClusterTime, Role, Scope};
 
 use crate::limits::MAX_CELL_BYTES;
-use crate::requests::{Cell, ColumnInfo, ColumnType};
+use crate::requests::{Cell, ColumnInfo, ColumnType, TableInfo};
 
 /// One value of each row. Its name is a public interface: `snake_case`, with the unit at its end.
 pub struct Column<K, V> {
@@ -95,6 +95,16 @@ impl Cell {
     /// A number or a date, if there is one.
     pub fn number(number: Option<u64>) -> Self {
         number.map_or(Self::Null {}, |number| Self::Number { number })
+    }
+}
+
+impl TableInfo {
+    /// Whether it has columns, and a caller has a right for any name in its scope.
+    pub fn is_open_to(&self, caller: &Caller) -> bool {
+        let has_right = caller.rights.as_ref().is_none_or(|rights| {
+            self.scope.is_some_and(|scope| rights.iter().any(|right| right.is_in(scope)))
+        });
+        has_right && !self.columns.is_empty()
     }
 }
 

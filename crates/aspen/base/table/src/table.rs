@@ -39,6 +39,8 @@ pub struct Table<K: 'static, V: 'static> {
     decode: fn(Bytes) -> Result<V, String>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
     kind: Option<&'static str>,
+    union: Option<&'static str>,
+    key_columns: usize,
     part_of: Option<(&'static str, PartRole)>,
     aliases: Option<AliasesOf<K, V>>,
     credentials: Option<(&'static str, CredentialOf<K, V>)>,
@@ -130,6 +132,8 @@ impl<K, V> Table<K, V> {
             decode,
             blobs: None,
             kind: None,
+            union: None,
+            key_columns: 0,
             part_of: None,
             aliases: None,
             credentials: None,
@@ -145,6 +149,19 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn columns(self, columns: &'static [Column<K, V>]) -> Self {
         Self { columns, ..self }
+    }
+
+    /// Declares that the first `count` columns are the first parts of the key, byte for byte. SQL then reads
+    /// only the range that a condition on them allows.
+    #[must_use]
+    pub const fn key_columns(self, count: usize) -> Self {
+        Self { key_columns: count, ..self }
+    }
+
+    /// Adds the rows to an SQL table that several tables with the same columns form together, such as `jobs`.
+    #[must_use]
+    pub const fn in_union(self, name: &'static str) -> Self {
+        Self { union: Some(name), ..self }
     }
 
     /// Opens each row to the callers who may read its name in a scope. Otherwise only administrators read the
@@ -337,6 +354,12 @@ pub trait AnyTable: Send + Sync {
     /// Its columns and its readers.
     fn info(&self) -> TableInfo;
 
+    /// See [`Table::in_union`].
+    fn union(&self) -> Option<&'static str>;
+
+    /// The number of its [key columns](Table::key_columns), and of all parts of its key.
+    fn key_shape(&self) -> (usize, usize);
+
     /// The keys of the rows with these first parts. `INVALID_REQUEST` if no key can have them.
     fn range(&self, parts: &[Key]) -> Result<KeyRange, ApiError>;
 
@@ -401,6 +424,14 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
         let columns = self.columns.iter().map(Column::info).collect();
         let scope = self.readers.named.map(|(scope, _)| scope);
         TableInfo { name: self.name.to_owned(), columns, scope }
+    }
+
+    fn union(&self) -> Option<&'static str> {
+        self.union
+    }
+
+    fn key_shape(&self) -> (usize, usize) {
+        (self.key_columns.min(K::PARTS), K::PARTS)
     }
 
     fn range(&self, parts: &[Key]) -> Result<KeyRange, ApiError> {

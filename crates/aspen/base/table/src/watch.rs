@@ -2,6 +2,8 @@
 //!
 //! Invariant: a reader that applies all updates in order has the rows of the last [`Update::Current`].
 
+use core::time::Duration;
+
 use aspen_api::kv::{Consistency, Item, ReadChanges, ScanKeys};
 use aspen_api::limits::MAX_WATCH_WAIT;
 use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Request, Revision};
@@ -50,6 +52,7 @@ struct Reader {
     first: ScanKeys,
     stage: Stage,
     backoff: Backoff,
+    wait: Duration,
     paused_until: Option<Instant>,
 }
 
@@ -62,7 +65,14 @@ impl<T> Watch<T> {
         decode: impl Fn(Key, Option<Item>) -> Option<T> + Send + Sync + 'static,
     ) -> Self {
         let (first, backoff) = (ScanKeys::newest(range), Backoff::new(WATCH_PAUSES));
-        let reader = Reader { store, first, stage: Stage::Start, backoff, paused_until: None };
+        let reader = Reader {
+            store,
+            first,
+            stage: Stage::Start,
+            backoff,
+            wait: MAX_WATCH_WAIT,
+            paused_until: None,
+        };
         Self { reader, decode: Box::new(decode), has_news: false }
     }
 
@@ -71,6 +81,13 @@ impl<T> Watch<T> {
     #[must_use]
     pub fn consistency(mut self, consistency: Consistency) -> Self {
         self.reader.first.consistency = consistency;
+        self
+    }
+
+    /// Delivers an [`Update::Current`] this often while no row changes, instead of once a minute.
+    #[must_use]
+    pub fn progress_every(mut self, interval: Duration) -> Self {
+        self.reader.wait = interval.min(MAX_WATCH_WAIT);
         self
     }
 
@@ -148,7 +165,7 @@ impl Reader {
             }
             Stage::Following(revision) => {
                 let read = ReadChanges::since(self.first.range.clone(), Revision(revision.0 + 1));
-                let wait_ms = MAX_WATCH_WAIT.as_millis() as u64;
+                let wait_ms = self.wait.as_millis() as u64;
                 let page = self.store.changes(ReadChanges { wait_ms, ..read }).await?;
                 let rows = page.changes.into_iter().map(|change| (change.key, change.item));
                 // A member that lags has not reached the known revision yet.

@@ -14,6 +14,7 @@ pub(crate) mod forge;
 mod guarded;
 mod held;
 mod hook;
+mod index;
 mod issue;
 mod job;
 mod kv;
@@ -200,6 +201,9 @@ pub(crate) enum OfCluster {
     /// Read jobs, repositories, objects and more as tables.
     #[command(subcommand)]
     Table(table::TableCommand),
+    /// Let SQL find keys by their values without a scan.
+    #[command(subcommand)]
+    Index(index::IndexCommand),
     /// Back up all data, and bring it back.
     Backup(backup::BackupArguments),
     /// Inspect and change the cluster.
@@ -270,6 +274,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::PluginKeys(_)
         | OfCluster::Mesh(_)
         | OfCluster::Table(_)
+        | OfCluster::Index(_)
         | OfCluster::Top(_)
         | OfCluster::User(_)
         | OfCluster::Login(_)
@@ -319,6 +324,7 @@ pub(crate) async fn run(
         OfCluster::Cluster(command) => cluster::run(client, command).await,
         OfCluster::Backup(arguments) => Box::pin(arguments.run(Some(client))).await,
         OfCluster::Table(command) => table::run(client, command).await,
+        OfCluster::Index(command) => index::run(client, command).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
         OfCluster::Token(command) => token::run(client, command).await,
         OfCluster::User(command) => user::run(client, command).await,

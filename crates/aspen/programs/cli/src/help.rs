@@ -10,7 +10,7 @@ use crate::commands::mesh::words;
 /// A test checks that each command is in one group.
 const GROUPS: [(&str, &str); 8] = [
     ("Access", "login context whoami user token audit"),
-    ("Data", "kv lease log blob transfer s3 table"),
+    ("Data", "kv lease log blob transfer s3 table sql index"),
     ("Coordination", "lock rwlock semaphore election barrier counter sequence ratelimit queue"),
     ("Work", "job worker hook daemon plugin plugin-keys"),
     ("Code", "repo patch issue ci"),

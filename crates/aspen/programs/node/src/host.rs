@@ -27,6 +27,7 @@ pub(crate) const GUEST_SERVICES: &[&str] = &[
     "net.inspect",
     "net.logs",
     "net.overview",
+    "net.query",
     "net.storage",
 ];
 
@@ -137,6 +138,8 @@ pub(crate) fn run(
     let (mesh, users, members) = (&site.mesh, clients.logs.clone(), members(node));
     let (watchers, known) = (users.clone(), members.clone());
     host.run(mesh)?;
+    // A node runs one host.
+    let _ = site.logs.set(host.logs().logs().clone());
     host.answer(mesh, move |id| users.may_ask(id) || members().contains(&id))?;
     // It names all daemons and logs, of which a client may have a right to some alone.
     let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);

@@ -412,6 +412,7 @@ fn site(
             Box::pin(async move { owner.freeze_rows().await })
         }),
         blobs: Blobs::through(mesh, mesh.node_id()),
+        logs: Arc::default(),
         blob_key: settings
             .encrypts_blobs
             .then(|| BlobKey::pending("it is looking for the seal key")),

@@ -45,6 +45,7 @@ systems! {
     aspen_vault::part,
     aspen_dns_server::part,
     aspen_backup::part,
+    aspen_sql_server::part,
     #[cfg(test)]
     visits::part,
 }

@@ -13,7 +13,7 @@ use aspen_api::{ApiError, ClusterTime, ErrorCode, KeyValueStore, family};
 use aspen_part::{Part, Site};
 use aspen_table::AnyTable;
 use aspen_table::limits::{MAX_EXAMINED_ROWS, MAX_TABLE_PAGE_BYTES};
-use aspen_table::requests::{ListTables, ReadTable, TableInfo, TableList, TablePage, TableRow};
+use aspen_table::requests::{ListTables, ReadTable, TableList, TablePage, TableRow};
 
 use cursor::{CURSOR_KEY, Cursor};
 
@@ -33,15 +33,9 @@ impl Service for TableService {
     }
 }
 
-/// Whether a caller has a right for any name in the scope of a table.
-fn is_open(table: &TableInfo, caller: &Caller) -> bool {
-    let Some(rights) = &caller.rights else { return true };
-    table.scope.is_some_and(|scope| rights.iter().any(|right| right.is_in(scope)))
-}
-
 async fn list(site: Arc<Site>, caller: Caller, _: ListTables) -> Result<TableList, ApiError> {
     let mut tables: Vec<_> = site.tables.all().iter().map(|table| table.info()).collect();
-    tables.retain(|table| !table.columns.is_empty() && is_open(table, &caller));
+    tables.retain(|table| table.is_open_to(&caller));
     tables.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(TableList { tables })
 }
@@ -52,7 +46,7 @@ fn find(site: &Site, caller: &Caller, name: &str) -> Result<&'static dyn AnyTabl
         let text = format!("no table {name:?}. List tables with: aspen-cli table ls");
         return Err(ApiError::new(ErrorCode::NotFound, text));
     };
-    if !is_open(&table.info(), caller) {
+    if !table.info().is_open_to(caller) {
         let text = format!(
             "the token does not allow this caller to read the table {name}. List its tables with: aspen-cli \
              table ls"

@@ -14,6 +14,7 @@ mod lease;
 mod lock;
 mod queue;
 mod schedules;
+mod sql;
 mod surface;
 mod transaction;
 mod watch;

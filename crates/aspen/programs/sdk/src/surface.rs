@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, stream};
 use net_sdk::{
-    Class, Error, ErrorKind, Items, Listed, Node, Record, StartOptions, WeakNode, operations,
+    Class, Error, ErrorKind, Items, Json, Listed, Node, Record, StartOptions, WeakNode, operations,
     record,
 };
 
@@ -129,6 +129,9 @@ operations! {
         queue(name: String) => kv.queue(&name).map(Arc::new);
         node() => kv.node().await.map(Arc::new);
         operator(key: Option<String>, program: Option<String>) => Ok(Arc::new(kv.operator(key, program)));
+        sql(query: String, parameters: Json, partial: Option<bool>, timeout: Option<Duration>) => {
+            kv.sql(query, &parameters, partial == Some(true), timeout).await
+        };
         jobs() => Ok(Arc::new(Jobs(Cluster::clone(&kv))));
         close() => {
             kv.close().await;

@@ -20,6 +20,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod verdict;
+pub mod words;
 
 pub use client::{AdminLog, Notes};
 pub use orders::{Executor, Order};

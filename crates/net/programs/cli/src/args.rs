@@ -199,6 +199,15 @@ Examples:
   net-mesh audit --who alice
   net-mesh --json audit | jq -r 'select(.effect == \"refused\").what'")]
     Audit(AuditOptions),
+    /// Ask about logs, daemons, blobs and nodes in SQL
+    #[command(after_help = "\
+Examples:
+  net-mesh query 'SHOW TABLES'
+  net-mesh query \"SELECT log, avg((value->>'c')::float) FROM log('sensors/*') GROUP BY 1\"
+  net-mesh query --csv \"SELECT * FROM log('clicks') WHERE time > now() - interval '1 hour'\"
+
+A query has 30 seconds, unless --timeout allows more.")]
+    Query(net_commands::query::QueryOptions),
     /// Store tasks, memories and records that every node can read
     Db {
         #[command(subcommand)]

@@ -232,6 +232,7 @@ async fn ask(
         Command::Audit(options) => {
             audit::run(mesh, options, async || Ok(Vec::new()), printer).await
         }
+        Command::Query(options) => net_commands::query::run(mesh, options, printer).await,
         Command::Transfer { command } => transfer(mesh, command, printer).await,
         Command::Backup { command } => backup::run(mesh, command, printer).await,
         Command::Db { command } => db::run(mesh, command, printer).await,

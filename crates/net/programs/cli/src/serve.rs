@@ -16,6 +16,7 @@ use net_host::questions::{self, Query};
 use net_host::{Host, HostOptions};
 use net_node::{BindError, EntityId, MeshConfig, MeshNode, RelayPolicy};
 use net_portmap::PortMap;
+use net_query::{OpenMesh, Queries};
 use serde_json::json;
 
 use crate::args::Start;
@@ -64,6 +65,8 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
     let faults: Faults = Arc::new(move || asked.faults());
     let health = HealthOptions { faults: vec![faults], ..HealthOptions::default() };
     let monitor = host.show(&node, |_| true, health)?;
+    let queries = Queries::new(&node, host.logs().logs(), Arc::new(OpenMesh));
+    let queries = queries.serve().map_err(|e| Failure::other(e.to_string()))?;
     let metrics = match &options.metrics {
         Some(place) => Some(metrics::serve(place, &node, (&host, &monitor), ports.as_ref()).await?),
         None => None,
@@ -92,7 +95,7 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
         },
         error => error,
     };
-    drop(served);
+    drop((served, queries));
     host.stop().await;
     if let Some(ports) = ports {
         ports.end().await;

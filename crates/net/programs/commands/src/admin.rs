@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use net_daemons::DaemonsError;
 use net_node::NodeId;
+use net_operators::words::listed;
 use net_operators::{Admin, Command, Order, Remaining, STOPPING};
 use net_redex::NAMES_LOG;
 use net_types::UnixMillis;
@@ -262,11 +263,6 @@ async fn reach(mesh: &Mesh, id: NodeId, name: Option<&str>) -> Result<(), Failur
 fn remaining(session: &AdminSession<'_>, node: NodeId) -> Result<Option<Vec<Remaining>>, Failure> {
     let found = session.log.admin().maintenances().get(&node).map(|it| it.remaining.clone());
     found.ok_or_else(|| Failure::other("another operator has ended the maintenance"))
-}
-
-pub(crate) fn listed(remaining: &[Remaining]) -> String {
-    let lines = remaining.iter().map(|left| format!("{}: {}", left.what, left.why));
-    lines.collect::<Vec<_>>().join("; ")
 }
 
 /// Waits until a node in maintenance has given everything away.

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use clap::Args;
 use net_node::NodeId;
-use net_operators::{AdminLog, Applied, Author, Command, Notes, Order, Verdict};
+pub use net_operators::words::Deed;
+use net_operators::words::{self, NodeNames, describe};
+use net_operators::{AdminLog, Applied, Author, Command, Notes};
 use net_redex::{ADMIN_LOG, NOTES_LOG};
 use net_types::{UnixMillis, visible};
 use serde_json::{Value, json};
 
-use crate::admin::{clock, listed};
+use crate::admin::clock;
 use crate::operators::unavailable;
 use crate::{Failure, Mesh, Printer, until_stopped};
 
@@ -28,10 +30,6 @@ pub struct AuditOptions {
     pub who: Option<String>,
 }
 
-fn minutes(ms: u64) -> String {
-    humantime::format_duration(Duration::from_secs(ms / 1_000)).to_string()
-}
-
 /// Escapes text of others, so that it can neither begin a line nor control a terminal.
 pub(crate) fn one_line(text: &str) -> String {
     visible(text).replace('\n', "\\n").replace(['\t', '\u{2028}', '\u{2029}'], " ")
@@ -39,121 +37,7 @@ pub(crate) fn one_line(text: &str) -> String {
 
 /// A command in words that follow "wants to". Text that its author has chosen is in quotes.
 pub(crate) fn words(command: &Command, printer: &Printer) -> String {
-    one_line(&unescaped_words(command, printer))
-}
-
-fn unescaped_words(command: &Command, printer: &Printer) -> String {
-    let node = |id: &u64| printer.title(NodeId(*id));
-    match command {
-        Command::AddOperator { name, key } => {
-            format!("add the operator {name:?} with the key {key}")
-        }
-        Command::RemoveOperator { name } => format!("remove the operator {name:?}"),
-        Command::LoseOperator { name } => {
-            format!("remove the operator {name:?} after 24h, because the key is lost")
-        }
-        Command::KeepOperator { name } => format!("cancel the removal of the operator {name:?}"),
-        Command::Cordon { node: id } => format!("cordon {}", node(id)),
-        Command::Uncordon { node: id } => format!("uncordon {}", node(id)),
-        Command::EnterMaintenance { node: id, for_ms, .. } => {
-            format!("ask to begin a maintenance of {} for {}", node(id), minutes(*for_ms))
-        }
-        Command::ForceMaintenance { node: id, for_ms, .. } => {
-            format!("begin a maintenance of {} for {}, without a check", node(id), minutes(*for_ms))
-        }
-        Command::Answer { objections, .. } if objections.is_empty() => {
-            "agree to its maintenance".to_owned()
-        }
-        Command::Answer { objections, .. } => {
-            let reasons: Vec<_> = objections.iter().map(|it| printer.renamed(&it.why)).collect();
-            format!("decline its maintenance: {}", reasons.join("; "))
-        }
-        Command::ExitMaintenance { node: id } => format!("end the maintenance of {}", node(id)),
-        Command::Freeze { reason, ttl_ms } => {
-            format!("freeze the mesh for {}: {reason:?}", minutes(*ttl_ms))
-        }
-        Command::Thaw {} => "thaw the mesh".to_owned(),
-        Command::Order { order } => order_words(order, printer),
-        Command::Outcome { order, failures, .. } if failures.is_empty() => {
-            format!("finish the command to {}", order_words(order, printer))
-        }
-        Command::Outcome { order, failures, .. } => {
-            format!(
-                "report a failure to {}: {}",
-                order_words(order, printer),
-                printer.renamed(&listed(failures))
-            )
-        }
-        Command::Sign { .. } => "sign a command".to_owned(),
-        Command::Drained { remaining } if remaining.is_empty() => {
-            "report that it is empty for its maintenance".to_owned()
-        }
-        Command::Drained { remaining } => {
-            let left = remaining.iter().map(|left| format!("{} ({})", left.what, left.why));
-            format!("report what could not leave: {}", left.collect::<Vec<_>>().join(", "))
-        }
-        Command::Note { by, text } => {
-            let id = NodeId(*by);
-            let by = printer.name_of(id);
-            // Most commands are nodes for a moment, and have no name.
-            if by == id.to_string() {
-                printer.renamed(text)
-            } else {
-                format!("{}, for {by}", printer.renamed(text))
-            }
-        }
-    }
-}
-
-fn order_words(order: &Order, printer: &Printer) -> String {
-    let title = |id: &u64| printer.title(NodeId(*id));
-    match order {
-        Order::RestartDaemons { node } => format!("restart all daemons of {}", title(node)),
-        Order::ClearAvoidList { node } => format!("take {} off the avoid lists", title(node)),
-        Order::DropReplicas { node, logs } if logs.trim().is_empty() => {
-            format!("move all replicas off {}", title(node))
-        }
-        Order::DropReplicas { node, logs } => {
-            format!("move the replicas of {logs:?} off {}", title(node))
-        }
-        Order::InvalidatePlacement { node } => {
-            format!("place the daemons of {} again", title(node))
-        }
-        Order::FlushAvoidLists {} => "empty all avoid lists".to_owned(),
-        Order::ForceEvictReplica { node, log } => {
-            format!("evict the replica of {log:?} from {}", title(node))
-        }
-        Order::ForceRestartDaemon { daemon } => format!("restart the daemon {daemon:?} by force"),
-        Order::ForceCutover { daemon, to } => {
-            format!("force the daemon {daemon:?} over to {}", title(to))
-        }
-        Order::KillMigration { daemon, to } => {
-            format!("end the move of the daemon {daemon:?} to {}", title(to))
-        }
-    }
-}
-
-/// An entry in words, and why it was refused.
-fn describe(entry: &Applied, printer: &Printer) -> (Deed, Option<String>) {
-    let by = match &entry.by {
-        by if entry.holder.is_some() => by.with_holder(entry.holder.as_deref()),
-        Author::Operator(name) => name.clone(),
-        Author::Node(node) => printer.title(*node),
-        Author::Unknown => "(unknown)".to_owned(),
-    };
-    let what = match &entry.completes {
-        Some((first, command)) => format!("sign what {first} began: {}", words(command, printer)),
-        None => words(&entry.command, printer),
-    };
-    let (effect, reason) = match &entry.verdict {
-        Verdict::Done if matches!(&entry.command, Command::Outcome { failures, .. } if !failures.is_empty()) => {
-            ("failed", None)
-        }
-        Verdict::Done => ("done", None),
-        Verdict::Waiting => ("waiting", None),
-        Verdict::Refused(refusal) => ("refused", Some(refusal.to_string())),
-    };
-    (Deed { at_ms: entry.at.0, by, what, effect }, reason)
+    one_line(&words::words(command, printer))
 }
 
 /// Reads all entries that the mesh has kept.
@@ -164,9 +48,8 @@ pub(crate) async fn history(
 ) -> Result<(), Failure> {
     let (mut log, mut notes) = open(mesh).await?;
     log.audit(notes.as_mut().ok(), |entry| {
-        let (mut deed, reason) = describe(&entry, printer);
-        deed.what.extend(reason.map(|reason| format!(": {reason}")));
-        each(deed);
+        let deed = Deed::with_reason(&entry, printer);
+        each(Deed { what: one_line(&deed.what), ..deed });
     })
     .await?;
     notes.map(drop)
@@ -198,7 +81,7 @@ fn line(entry: &Applied, printer: &Printer) -> (String, Value) {
     let node = (entry.by != Author::Unknown).then(|| entry.node.to_string());
     let value = json!({
         "at_ms": entry.at.0, "name": entry.holder, "operator": operator, "node": node,
-        "what": what, "effect": effect, "reason": reason, "id": entry.id.to_string(),
+        "what": one_line(&what), "effect": effect, "reason": reason, "id": entry.id.to_string(),
     });
     (text, printer.with_machines(&value))
 }
@@ -224,28 +107,28 @@ fn is_by(entry: &Applied, name: &str, printer: &Printer) -> bool {
     }
 }
 
-/// Something that the program knows of beside the logs, such as a change of a cluster's members.
-pub struct Deed {
-    /// When, Unix milliseconds.
-    pub at_ms: u64,
-    /// Who; empty if that is not known.
-    pub by: String,
-    /// What.
-    pub what: String,
-    /// `begun`, `done` or `failed`.
-    pub effect: &'static str,
+impl NodeNames for Printer {
+    fn name_of(&self, node: NodeId) -> String {
+        Self::name_of(self, node)
+    }
+
+    fn title(&self, node: NodeId) -> String {
+        Self::title(self, node)
+    }
+
+    fn renamed(&self, text: &str) -> String {
+        Self::renamed(self, text)
+    }
 }
 
-impl Deed {
-    fn line(&self) -> (String, Value) {
-        let Self { at_ms, by, what, effect } = self;
-        let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
-        let value = json!({
-            "at_ms": at_ms, "name": Some(by).filter(|by| !by.is_empty()), "operator": null, "node": null,
-            "what": what, "effect": effect, "reason": null, "id": null,
-        });
-        (one_line(&format!("{at}  {name}  {what}  [{effect}]")), value)
-    }
+/// The line for something that the program knows of beside the logs, such as a change of a cluster's members.
+fn deed_line(Deed { at_ms, by, what, effect }: &Deed) -> (String, Value) {
+    let (at, name) = (clock(UnixMillis(*at_ms)), if by.is_empty() { "(no token)" } else { by });
+    let value = json!({
+        "at_ms": at_ms, "name": Some(by).filter(|by| !by.is_empty()), "operator": null, "node": null,
+        "what": what, "effect": effect, "reason": null, "id": null,
+    });
+    (one_line(&format!("{at}  {name}  {what}  [{effect}]")), value)
 }
 
 /// Prints lines until the reader has seen enough.
@@ -267,7 +150,7 @@ impl Output<'_> {
     fn deeds_until(&mut self, at_ms: u64) {
         while let Some(deed) = self.deeds.pop_front_if(|deed| deed.at_ms <= at_ms) {
             if self.options.who.as_ref().is_none_or(|name| acts_for(&deed.by, name)) {
-                self.print(deed.line());
+                self.print(deed_line(&deed));
             }
         }
     }

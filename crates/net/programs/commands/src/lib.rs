@@ -21,6 +21,7 @@ pub mod preview;
 mod print;
 pub mod process;
 pub mod publish;
+pub mod query;
 pub mod reserve;
 pub mod rpc;
 mod scrubs;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use net_node::{EntityId, EntityKeypair, MeshNode, NodeId};
+use net_operators::words::listed;
 use net_operators::{Admin, AdminLog, Applied, Command, EntryId, Order, Refusal, Verdict};
 use net_redex::{ADMIN_LOG, LogsError};
 use serde_json::{Value, json};
 
-use crate::admin::{clock, listed};
+use crate::admin::clock;
 use crate::audit::words;
 use crate::preview::{Consent, Preview};
 use crate::{Column, Exit, Failure, Mesh, Printer, aborted_by_signal};

@@ -301,7 +301,7 @@ pub fn write_text(text: &str) -> Result<bool, Failure> {
 }
 
 /// Returns false when what reads stdout has seen enough, such as `head`; that is no failure.
-fn write_out(bytes: &[u8]) -> Result<bool, Failure> {
+pub(crate) fn write_out(bytes: &[u8]) -> Result<bool, Failure> {
     let mut out = std::io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),

@@ -109,8 +109,12 @@ impl Log {
 
     /// Reads the events that were appended before this call, on any node, and ends.
     pub async fn read(&self, from: Position) -> Result<Tail, LogsError> {
-        let until = self.end().await?;
-        Ok(Tail::new(self.logs.clone(), self.to_follow(from, Some(until))))
+        Ok(self.read_until(from, self.end().await?))
+    }
+
+    /// Reads up to a sequence number, and ends. Events that were appended together may reach beyond it.
+    pub fn read_until(&self, from: Position, until: u64) -> Tail {
+        Tail::new(self.logs.clone(), self.to_follow(from, Some(until)))
     }
 
     /// The sequence number after all events that were appended before this call, on any node.

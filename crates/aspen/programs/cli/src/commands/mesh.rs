@@ -30,6 +30,7 @@ use net_commands::ice::IceCommand;
 use net_commands::logs::{LogCommand, run as run_log};
 use net_commands::operators::OperatorCommand;
 use net_commands::publish::{Publish, Subscribe, publish, subscribe};
+use net_commands::query::{self, QueryOptions};
 use net_commands::reserve::{Reserve, reservations};
 use net_commands::rpc::{self, RpcCommand};
 use net_commands::{Mesh, Printer};
@@ -85,6 +86,13 @@ Examples:
     /// Show who did what.
     #[command(after_help = "Examples:\n  aspen-cli audit\n  aspen-cli audit --follow --who alice")]
     Audit(Plain<AuditOptions>),
+    /// Ask about keys, jobs, files, logs and more in SQL.
+    #[command(after_help = "\
+Examples:
+  aspen-cli sql 'SHOW TABLES'
+  aspen-cli sql \"SELECT key FROM kv WHERE key LIKE 'app/%' AND value->>'owner' = 'billing'\"
+  aspen-cli sql --csv 'SELECT id, error FROM jobs WHERE status = $1' failed")]
+    Sql(Plain<QueryOptions>),
 }
 
 /// A command with the global options that it needs.
@@ -242,6 +250,10 @@ async fn carry_out(
         }
         MeshCommand::Reservations(globals) => {
             programs::as_program(client, &globals, reservations).await?;
+        }
+        MeshCommand::Sql(Plain { options, globals }) => {
+            let ask = async |query| aspen_sql::query(client, &query).await;
+            query::run_with(ask, globals.timeout, &options, &globals.printer()).await?;
         }
         MeshCommand::Programs(globals) => programs::ls(client, &globals.printer()).await?,
         MeshCommand::Blob(shared) => blobs::run(client, shared).await?,

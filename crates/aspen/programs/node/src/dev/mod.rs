@@ -33,6 +33,7 @@ const MAX_NODES: u8 = 9;
 /// The flags whose values rise by one from node to node.
 const ETCD_PORT: &str = "--etcd-port";
 const DNS_PORT: &str = "--dns-port";
+const SQL_PORT: &str = "--sql-port";
 /// The flags with a list of values, which the nodes take in turn.
 const ZONE: &str = "--zone";
 const MACHINE: &str = "--machine";
@@ -64,6 +65,9 @@ pub(crate) struct DevArguments {
     /// Answer DNS queries. The first node takes this port, the others those that follow
     #[arg(long, value_name = "PORT")]
     dns_port: Option<u16>,
+    /// Answer PostgreSQL clients. The first node takes this port, the others those that follow
+    #[arg(long, value_name = "PORT")]
+    sql_port: Option<u16>,
     /// Maximum number of active clients per node [default: 200]
     #[arg(long, value_name = "NUMBER")]
     max_clients: Option<u16>,
@@ -94,6 +98,7 @@ impl DevArguments {
             ("--max-clients", self.max_clients.map(u64::from)),
             (ETCD_PORT, self.etcd_port.map(u64::from)),
             (DNS_PORT, self.dns_port.map(u64::from)),
+            (SQL_PORT, self.sql_port.map(u64::from)),
         ];
         let given = flags.into_iter().filter_map(|(name, value)| Some((name, value?.to_string())));
         let lists = [(ZONE, self.zone.join(",")), (MACHINE, self.machine.join(","))];
@@ -105,7 +110,7 @@ impl DevArguments {
 /// The flags of one node.
 fn flags_of(number: u64, flags: &[String]) -> Vec<String> {
     let mut flags = flags.to_vec();
-    for name in [ETCD_PORT, DNS_PORT] {
+    for name in [ETCD_PORT, DNS_PORT, SQL_PORT] {
         let port = flags.iter().position(|flag| flag == name).map(|at| at + 1);
         if let Some(port) = port.and_then(|at| flags.get_mut(at))
             && let Ok(first) = port.parse::<u64>()

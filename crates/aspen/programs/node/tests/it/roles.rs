@@ -98,6 +98,7 @@ fn each_request(sender: &mut Sender) {
     aspen_roster::each_request(sender);
     aspen_schedules::each_request(sender);
     aspen_secrets::each_request(sender);
+    aspen_sql::each_request(sender);
     aspen_table::requests::each_request(sender);
 }
 

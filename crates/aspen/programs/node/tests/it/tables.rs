@@ -77,11 +77,11 @@ fn a_token_reads_only_the_rows_that_its_systems_show_it() {
     assert_eq!(ann.column("repos", "name"), json!(["a/app"]));
     assert_eq!(ann.column("repos b/app", "name"), json!([]));
     assert_eq!(ann.column("open_jobs", "id"), json!(["a.mail-1", "shell-3"]));
-    assert_eq!(ann.column("job_types", "job_type"), json!(["a.mail", "shell"]));
+    assert_eq!(ann.column("job_types", "type"), json!(["a.mail", "shell"]));
     assert_eq!(ann.column("schedules", "name"), json!(["of-ann"]));
-    assert_eq!(ann.column("logs", "name"), json!(["clicks"]));
+    assert_eq!(ann.column("log_names", "name"), json!(["clicks"]));
     assert_eq!(bob.column("open_jobs", "id"), json!(["shell-4"]));
-    assert_eq!(bob.column("logs", "name"), json!([]));
+    assert_eq!(bob.column("log_names", "name"), json!([]));
 
     let own = bob.tables();
     assert!(own.contains(&"schedules".into()) && !own.contains(&"repos".into()), "{own:?}");
@@ -156,7 +156,7 @@ async fn pages_are_bounded_and_their_cursors_reveal_no_key() {
     all.send(Transact::always(large.chain([damaged]))).await.unwrap();
 
     let prefix = vec!["x".parse().unwrap()];
-    let read = ReadTable { table: "logs".into(), prefix, after: None, revision: None };
+    let read = ReadTable { table: "log_names".into(), prefix, after: None, revision: None };
     let first = own.send(read.clone()).await.unwrap();
     let cursor = first.next.unwrap();
     assert_eq!((first.rows.len(), cursor.len()), (0, MAX_CURSOR_BYTES));

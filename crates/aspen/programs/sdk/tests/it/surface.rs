@@ -29,7 +29,7 @@ fn the_list_of_operations_is_up_to_date() {
     all["operators"] = described((net_sdk::OPERATOR_CLASSES.into(), Vec::new()));
     for (class, names) in [
         ("Node", "aggregators operator"),
-        ("Cluster", "operator"),
+        ("Cluster", "operator sql"),
         ("Daemons", "fork lineage scale skip unpin why"),
     ] {
         for name in names.split(' ') {

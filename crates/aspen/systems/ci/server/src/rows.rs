@@ -19,7 +19,7 @@ pub(crate) const BLOB_NAME: &str = "ci";
 pub(crate) const COUNTERS: Table<RepoId, Counter> = Table::new("run_counters", "_ci:repo/{}");
 /// What lists show. Each change of a run compares and writes this row.
 pub(crate) const SUMMARIES: Table<RunId, RunSummary> =
-    Table::<RunId, RunSummary>::new("runs", "_ci:run/{}/{}").columns(&[
+    Table::<RunId, RunSummary>::new("runs", "_ci:run/{}/{}").key_columns(1).columns(&[
         Column::text("repo_id", |id, _| id.repo.to_string()),
         Column::text("repo", |_, run| run.repo.to_string()),
         Column::number("number", |_, run| run.number),
@@ -43,6 +43,7 @@ pub(crate) const CACHES: Table<(RepoId, String), SavedCache> =
     Table::<(RepoId, String), SavedCache>::new("run_caches", "_ci:cache/{}/{}")
         .blobs(BLOB_NAME, |cache| vec![cache.archive.blob.0])
         .known_as("pipeline cache")
+        .key_columns(1)
         .columns(&[
             Column::text("repo_id", |(id, _), _| id.to_string()),
             Column::text("key", |_, cache| cache.key.clone()),

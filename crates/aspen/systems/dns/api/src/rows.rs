@@ -17,6 +17,7 @@ pub(crate) const RECORDS: Table<(Domain, RecordType), RecordSet> =
         encode,
         decode,
     )
+    .key_columns(2)
     .columns(&[
         Column::text("name", |(name, _), _| name.to_string()),
         Column::text("record_type", |(_, of), _| of.to_string()),
@@ -26,7 +27,7 @@ pub(crate) const RECORDS: Table<(Domain, RecordType), RecordSet> =
         Column::text("data", |_, set| set.data.to_json().to_string()),
     ]);
 pub(crate) const ZONES: Table<Domain, StoredZone> =
-    Table::<Domain, StoredZone>::new("dns_zones", "dns:_zone:{}").columns(&[
+    Table::<Domain, StoredZone>::new("dns_zones", "dns:_zone:{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.to_string()),
         Column::flag("is_enabled", |_, zone| zone.is_enabled),
         Column::text("description", |_, zone| zone.description.clone()),

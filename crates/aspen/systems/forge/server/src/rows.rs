@@ -23,6 +23,7 @@ const KIND: &str = "repo";
 /// The repositories.
 pub const REPOS: Table<RepoName, RepoRow> =
     Table::<RepoName, RepoRow>::new("repos", "forge:repo/{}")
+        .key_columns(1)
         .columns(&[
             Column::text("name", |name, _| name.to_string()),
             Column::text("id", |_, row| row.repo.id.to_string()),
@@ -57,6 +58,7 @@ pub(crate) const LFS_OBJECTS: Table<(RepoId, String), Part> =
 pub(crate) const REFS: Table<(RepoId, String), RefRow> =
     Table::<(RepoId, String), RefRow>::new("refs", "forge:ref/{}/{}")
         .part_of(KIND, PartRole::Contents)
+        .key_columns(2)
         .columns(&[
             Column::text("content_id", |(id, _), _| id.to_string()),
             Column::text("name", |(_, name), _| name.clone()),
@@ -69,10 +71,12 @@ pub(crate) const CHANGES: Table<(RepoId, Hex, String), SignedChange> =
 /// The fold of each issue's changes, for lists.
 pub(crate) const ISSUES: Summaries = Table::new("issues", "forge:issue/{}/{}")
     .part_of(KIND, PartRole::Contents)
+    .key_columns(1)
     .columns(REVIEW_COLUMNS);
 /// The same for patches.
 pub(crate) const PATCHES: Summaries = Table::new("patches", "forge:patch/{}/{}")
     .part_of(KIND, PartRole::Contents)
+    .key_columns(1)
     .columns(REVIEW_COLUMNS);
 pub(crate) const OPEN_PATCHES: Table<(RepoId, Branch), OpenRow> =
     Table::new("open_patches", "forge:open/{}/{}").part_of(KIND, PartRole::Contents);

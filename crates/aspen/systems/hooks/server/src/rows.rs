@@ -14,7 +14,7 @@ use crate::limits::MAX_WATCHED_BLOBS;
 /// The start of the keys of all tables.
 pub(crate) const PREFIX: &str = "_sys:hook/";
 pub(crate) const HOOKS: Table<HookName, Stored> =
-    Table::<HookName, Stored>::new("hooks", "_sys:hook/hook/{}").columns(&[
+    Table::<HookName, Stored>::new("hooks", "_sys:hook/hook/{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.to_string()),
         Column::text("source", |_, row| row.hook.source.to_string()),
         Column::text("target", |_, row| row.hook.target.summary()),

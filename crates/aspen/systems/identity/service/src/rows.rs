@@ -7,7 +7,7 @@ use crate::{ListedToken, Principal};
 
 /// The people and programs, by name.
 pub(crate) const NAMES: Table<String, Principal> =
-    Table::<String, Principal>::new("names", "_sys:name/{}").columns(&[
+    Table::<String, Principal>::new("names", "_sys:name/{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.clone()),
         Column::flag("is_person", |_, row| row.is_person),
         Column::optional_text("role", |_, row| row.role.map(|role| role.name().to_owned())),
@@ -17,6 +17,7 @@ pub(crate) const NAMES: Table<String, Principal> =
 /// The tokens that members have signed, by id. A token without its row is refused.
 pub(crate) const TOKENS: Table<String, ListedToken> =
     Table::<String, ListedToken>::new("issued_tokens", "_sys:issued-token/{}")
+        .key_columns(1)
         .columns(&[
             Column::text("id", |id, _| id.clone()),
             Column::text("name", |_, token| token.holder.clone()),

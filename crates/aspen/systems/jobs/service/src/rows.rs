@@ -37,8 +37,9 @@ pub(crate) const KEYS: Table<(JobType, String), u64> = table("job_keys", "_sys:j
 /// Each type that has a job or a rule.
 pub(crate) const TYPES: Table<JobType, Kept> =
     table::<JobType, Kept>("job_types", "_sys:job/type/{}")
+        .key_columns(1)
         .columns(&[
-            Column::text("job_type", |job_type, _| job_type.to_string()),
+            Column::text("type", |job_type, _| job_type.to_string()),
             Column::flag("is_paused", |_, row| row.rules.is_paused),
             Column::number("completed", |_, row| row.completed),
             Column::number("failed", |_, row| row.failed),
@@ -62,7 +63,7 @@ pub(crate) type Values = Table<Hex, Bytes>;
 
 const JOB_COLUMNS: &[Column<Hex, Row>] = &[
     Column::text("id", |_, row| row.job.id.to_string()),
-    Column::text("job_type", |_, row| row.job.id.job_type.to_string()),
+    Column::text("type", |_, row| row.job.id.job_type.to_string()),
     Column::new("status", ColumnType::Text, |_, row, now| {
         Cell::text(row.job.clone().at(now.wall_ms).status.name().into())
     }),
@@ -78,6 +79,7 @@ const JOB_COLUMNS: &[Column<Hex, Row>] = &[
 const fn job_table(name: &'static str, pattern: &'static str) -> Jobs {
     table::<Hex, Row>(name, pattern)
         .columns(JOB_COLUMNS)
+        .in_union("jobs")
         .readers(Scope::Jobs, |_, row| row.job.id.job_type.as_str())
         .only_if(|caller, _, row| Team::of(caller).may_use(&row.job.id.job_type, &row.team))
 }

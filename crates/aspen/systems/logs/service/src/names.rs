@@ -17,7 +17,7 @@ use crate::is_internal;
 
 /// The logs, by the id of their mesh and their name.
 pub const NAMES: Table<(String, String), Listed> =
-    Table::<(String, String), Listed>::json("logs", "_sys:log/{}/{}")
+    Table::<(String, String), Listed>::json("log_names", "_sys:log/{}/{}")
         .columns(&[
             Column::text("name", |_, log| log.name.clone()),
             Column::text("id", |_, log| log.id.clone()),

@@ -23,6 +23,7 @@ pub(crate) const INSTALLED: Table<String, InstalledManifest> =
     Table::<String, InstalledManifest>::json("plugins", "plugins/handlers/{}")
         .blobs(MODULE_BLOB_NAME, module)
         .known_as("plugin")
+        .key_columns(1)
         .columns(&[
             Column::text("name", |name, _| name.clone()),
             Column::text("version", |_, row| row.manifest.version.clone()),
@@ -45,11 +46,13 @@ pub(crate) const PURGES: Table<String, Vec<String>> =
     Table::json("plugin_purges", "plugins/purges/{}");
 /// Trusted authors, by public key.
 const AUTHORS: Table<String, AuthorRecord> =
-    Table::<String, AuthorRecord>::json("plugin_authors", "plugins/trusted-keys/{}").columns(&[
-        Column::text("public_key", |key, _| key.clone()),
-        Column::text("name", |_, author| author.name.clone()),
-        Column::date("added_ms", |_, author| Some(author.added_at_ms)),
-    ]);
+    Table::<String, AuthorRecord>::json("plugin_authors", "plugins/trusted-keys/{}")
+        .key_columns(1)
+        .columns(&[
+            Column::text("public_key", |key, _| key.clone()),
+            Column::text("name", |_, author| author.name.clone()),
+            Column::date("added_ms", |_, author| Some(author.added_at_ms)),
+        ]);
 /// An empty row that every change rewrites.
 const GENERATION: Table<Only, Bytes> = Table::raw("plugin_generation", "plugins/generation");
 /// The revision up to which a plugin was told of events, in decimal digits that the store can compare.

@@ -15,6 +15,7 @@ pub(crate) type Path = (String, String);
 pub(crate) const BUCKETS: Table<String, BucketRow> =
     Table::<String, BucketRow>::json("s3_buckets", "_system:s3:b:{}")
         .part_of("bucket", PartRole::Root)
+        .key_columns(1)
         .columns(&[
             Column::text("name", |name, _| name.clone()),
             Column::date("created_ms", |_, row| Some(row.created_ms)),
@@ -24,6 +25,7 @@ pub(crate) const OBJECTS: Table<Path, ObjectRow> =
         .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
         .known_as("object")
         .part_of("bucket", PartRole::Contents)
+        .key_columns(2)
         .columns(&[
             Column::text("bucket", |(bucket, _), _| bucket.clone()),
             Column::text("key", |(_, key), _| key.clone()),
@@ -33,7 +35,7 @@ pub(crate) const OBJECTS: Table<Path, ObjectRow> =
         ]);
 /// Uploads in parts. The name is that of the object, a byte 0, and the id of the upload.
 pub(crate) const UPLOADS: Table<Path, UploadRow> =
-    Table::<Path, UploadRow>::json("s3_uploads", "_system:s3:u:{}/{}").columns(&[
+    Table::<Path, UploadRow>::json("s3_uploads", "_system:s3:u:{}/{}").key_columns(1).columns(&[
         Column::text("bucket", |(bucket, _), _| bucket.clone()),
         Column::optional_text("key", |(_, name), _| Some(name.rsplit_once('\0')?.0.into())),
         Column::date("created_ms", |_, row| Some(row.created_ms)),
@@ -50,6 +52,7 @@ pub(crate) const KEYS: Table<String, S3Key> = Table::<String, S3Key>::with_codec
     |bytes| S3Key::from_bytes(bytes).map_err(|error| error.to_string()),
 )
 .credentials("S3 access key", |id, key| (format!("{id} {}", key.name), key.lineage))
+.key_columns(1)
 .columns(&[
     Column::text("access_key_id", |id, _| id.clone()),
     Column::text("name", |_, key| key.name.clone()),

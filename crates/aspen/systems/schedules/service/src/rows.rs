@@ -9,10 +9,11 @@ use crate::{Overlap, Schedule};
 
 pub(crate) const SCHEDULES: Table<Tag, Stored> =
     Table::<Tag, Stored>::new("schedules", "_sys:schedule/spec/{}")
+        .key_columns(1)
         .columns(&[
             Column::text("name", |name, _| name.to_string()),
             Column::text("when", |_, row| row.schedule.spec.when.to_string()),
-            Column::text("job_type", |_, row| row.schedule.spec.job_type.to_string()),
+            Column::text("type", |_, row| row.schedule.spec.job_type.to_string()),
             Column::flag("is_paused", |_, row| row.schedule.is_paused),
             Column::date("next_ms", |_, row| row.schedule.next_ms),
             Column::number("runs", |_, row| row.schedule.runs),

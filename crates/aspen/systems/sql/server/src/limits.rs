@@ -1,0 +1,20 @@
+//! Limits of indexes and of the SQL port.
+
+use core::time::Duration;
+
+/// Memory for all indexes of a member: about two million keys.
+pub const MAX_INDEX_BYTES: usize = 512 << 20;
+/// Bytes of a text that an index keeps. Longer texts with the same start are all read.
+pub const MAX_TERM_BYTES: usize = 128;
+/// Keys that a query reads through an index. For more it scans, which is faster for each key.
+pub const MAX_INDEX_MATCHES: usize = 50_000;
+/// Time after which a member tries again to build an index that was too large.
+pub const INDEX_RETRY: Duration = Duration::from_secs(600);
+/// Ranges into which conditions on several parts of a key may split a table.
+pub const MAX_TABLE_RANGES: usize = 1_000;
+/// Bytes of a message before the login, such as a password.
+pub const MAX_LOGIN_BYTES: usize = 16 << 10;
+/// Time for a login.
+pub const LOGIN_TIME: Duration = Duration::from_secs(10);
+/// Time without a byte after which a connection gives its engine back. The longest query fits into it.
+pub const IDLE_TIME: Duration = Duration::from_secs(3_700);

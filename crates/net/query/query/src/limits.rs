@@ -1,0 +1,22 @@
+//! Limits of queries in a node. `net-sql-wire` has those of one engine.
+
+use core::time::Duration;
+
+/// Engines for queries and connections. A team gets at most half of the places that others leave free.
+pub const MAX_ENGINES: usize = 32;
+/// Engines for steps over logs, shared in the same way. Further steps wait.
+pub const MAX_STEP_ENGINES: usize = 6;
+/// Open scans of one engine, and open statements. A scan by an index holds up to 2 MiB.
+pub const MAX_CURSORS: usize = 64;
+/// Calls of one engine that wait for their turn.
+pub const MAX_WAITING_CALLS: usize = 256;
+/// Time for which an engine may compute without a look at its timers.
+pub const MAX_ENGINE_SILENCE: Duration = Duration::from_secs(30);
+/// The same after a request to cancel.
+pub const CANCEL_TIME: Duration = Duration::from_secs(2);
+/// Time between two checks of an engine, and of its caller's token.
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a step reads no further events, so that waiting steps get their turn.
+pub const STEP_TIME: Duration = Duration::from_secs(2);
+/// Time in which a log must confirm its end, or give its next events. It covers an election.
+pub const LOG_PATIENCE: Duration = Duration::from_secs(6);

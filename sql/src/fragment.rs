@@ -1,0 +1,172 @@
+//! Splits a plan over logs, and runs its lower part at a replica.
+//!
+//! Invariant: an operator moves to the replicas only if its results over any pieces of the input can be
+//! combined. A replica runs no other operators.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use datafusion::DATAFUSION_VERSION;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::ipc::MetadataVersion;
+use datafusion::arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
+use datafusion::catalog::TableProvider;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion_proto::bytes::{physical_plan_from_bytes, physical_plan_to_bytes};
+use futures_util::stream::unfold;
+use futures_util::{StreamExt, TryStreamExt};
+use net_sql_wire::limits::MAX_RESULT_BYTES;
+use net_sql_wire::{ErrorKind, Fragment, Output, Scan};
+
+use crate::error::fail;
+use crate::link::Link;
+use crate::logs::LogRead;
+use crate::session::base_context;
+use crate::settings::Options;
+use crate::source::{Batches, Plan, Source, SourceExec};
+use crate::statement::Statement;
+use crate::tables::{NodeTable, TableRead};
+
+/// Bytes of results after which a step reads no further events.
+const ENOUGH_BYTES: usize = 2 << 20;
+
+/// Bytes of a plan that travels with each step. The operators of a larger plan stay with the caller.
+const MAX_PLAN_BYTES: usize = 256 << 10;
+
+fn is_splittable(plan: &Plan) -> bool {
+    match plan.downcast_ref::<AggregateExec>() {
+        Some(aggregate) => {
+            *aggregate.mode() == AggregateMode::Partial
+                && aggregate.aggr_expr().iter().all(|function| function.order_bys().is_empty())
+        }
+        None if plan.is::<SortExec>() => plan.fetch().is_some(),
+        None => plan.is::<FilterExec>() || plan.is::<ProjectionExec>(),
+    }
+}
+
+fn with_input(plan: Plan, input: &Plan) -> Result<Plan> {
+    plan.map_children(|_| Ok(Transformed::yes(input.clone()))).data()
+}
+
+pub(crate) fn encode(plan: &Plan, columns: &[usize]) -> Result<Fragment> {
+    let (version, columns) = (DATAFUSION_VERSION.to_owned(), columns.to_vec());
+    Ok(Fragment { version, columns, plan: physical_plan_to_bytes(plan.clone())? })
+}
+
+/// Moves operators to the replicas. It runs before all other rules, while each aggregate still has a partial
+/// and a final operator. It holds the functions that a replica knows.
+#[derive(Debug)]
+pub(crate) struct SplitAtLogs(pub(crate) Arc<TaskContext>);
+
+impl SplitAtLogs {
+    fn split(&self, plan: &Plan) -> Option<Plan> {
+        let read = SourceExec::source_of::<LogRead>(plan.children().first()?)?;
+        if !read.statement.options.pushes_down || !is_splittable(plan) {
+            return None;
+        }
+        let mut read = read.clone();
+        read.remote = with_input(plan.clone(), &read.remote).ok()?;
+        // Some expressions, such as subqueries, cannot travel.
+        let bytes = physical_plan_to_bytes(read.remote.clone()).ok()?;
+        let arrived = physical_plan_from_bytes(&bytes, &self.0).ok()?;
+        if bytes.len() > MAX_PLAN_BYTES || arrived.schema() != plan.schema() {
+            return None;
+        }
+        let leaf = SourceExec::plan(read, plan.schema());
+        // The first rows of all steps must be sorted again.
+        if plan.is::<SortExec>() { with_input(plan.clone(), &leaf).ok() } else { Some(leaf) }
+    }
+}
+
+impl PhysicalOptimizerRule for SplitAtLogs {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        plan.transform_up(|plan| {
+            Ok(self.split(&plan).map_or(Transformed::no(plan), Transformed::yes))
+        })
+        .data()
+    }
+
+    fn name(&self) -> &str {
+        "SplitAtLogs"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The events of a step. The node counts each page that it gives out as done, so this never reads ahead.
+#[derive(Debug)]
+struct Events {
+    read: Arc<TableRead>,
+    has_enough: Arc<AtomicBool>,
+}
+
+impl fmt::Display for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Read events")
+    }
+}
+
+impl Source for Events {
+    fn read(
+        self: Arc<Self>,
+        schema: SchemaRef,
+        metrics: &ExecutionPlanMetricsSet,
+    ) -> Result<Batches> {
+        let pages = self.read.clone().read(schema, metrics)?;
+        let wanted = unfold((self, pages), async |(events, mut pages)| {
+            match events.has_enough.load(Ordering::Relaxed) {
+                true => None,
+                false => Some((pages.next().await?, (events, pages))),
+            }
+        });
+        Ok(wanted.fuse().boxed())
+    }
+}
+
+/// Computes one step at a replica.
+pub(crate) async fn run(link: &Arc<Link>, fragment: Fragment) -> Result<Output> {
+    if fragment.version != DATAFUSION_VERSION {
+        return fail(ErrorKind::Unsupported, "the replica has another version of net-sql");
+    }
+    let (context, has_enough) = (base_context()?.task_ctx(), Arc::new(AtomicBool::new(false)));
+    let schema = Arc::new(NodeTable::logs("").schema().project(&fragment.columns)?);
+    let read = Arc::new(TableRead {
+        statement: Statement::new(link, Options::default(), false),
+        scan: Scan { columns: fragment.columns, ..Scan::default() },
+        how: String::new(),
+        reads_ahead: false,
+    });
+    let events = SourceExec::plan(Events { read, has_enough: has_enough.clone() }, schema);
+    let plan =
+        physical_plan_from_bytes(&fragment.plan, &context)?.transform_up(|plan| match plan {
+            _ if plan.is::<EmptyExec>() => Ok(Transformed::yes(events.clone())),
+            _ if is_splittable(&plan) => Ok(Transformed::no(plan)),
+            _ => fail(ErrorKind::Invalid, format!("a replica does not run {}", plan.name())),
+        });
+    let mut batches = execute_stream(plan.data()?, context)?;
+    let options = IpcWriteOptions::try_new(8, false, MetadataVersion::V5)?;
+    let mut writer = StreamWriter::try_new_with_options(Vec::new(), &batches.schema(), options)?;
+    while let Some(batch) = batches.try_next().await? {
+        writer.write(&batch)?;
+        let bytes = writer.get_ref().len();
+        if bytes > MAX_RESULT_BYTES {
+            return crate::answer::row_too_large();
+        }
+        has_enough.store(bytes > ENOUGH_BYTES, Ordering::Relaxed);
+    }
+    Ok(Output::Batches(writer.into_inner()?.into()))
+}

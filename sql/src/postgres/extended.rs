@@ -1,0 +1,120 @@
+//! Prepared statements: the extended protocol.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::sql::sqlparser::ast::Statement;
+use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
+use datafusion_postgres::arrow_pg::datatypes::df::deserialize_parameters_with_server_types;
+use datafusion_postgres::pgwire;
+use futures_util::Sink;
+use net_sql_wire::ErrorKind;
+use pgwire::api::portal::{Format, Portal, PortalExecutionState};
+use pgwire::api::query::ExtendedQueryHandler;
+use pgwire::api::results::{FieldInfo, Response};
+use pgwire::api::stmt::QueryParser;
+use pgwire::api::store::{Entry, PortalStore};
+use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
+use pgwire::error::{PgWireError, PgWireResult};
+use pgwire::messages::PgWireBackendMessage as Backend;
+use pgwire::messages::extendedquery::Execute;
+
+use super::{Connection, Prepared, commands, failed, types};
+use crate::error::fail;
+
+#[async_trait]
+impl QueryParser for Connection {
+    type Statement = Prepared;
+
+    async fn parse_sql<C>(
+        &self,
+        _: &C,
+        sql: &str,
+        declared: &[Option<Type>],
+    ) -> PgWireResult<Option<Prepared>>
+    where
+        C: ClientInfo + Unpin + Send + Sync,
+    {
+        let mut statements = self.session.parse(sql).await.map_err(failed)?;
+        match statements.pop() {
+            None => Ok(None),
+            Some(only) if statements.is_empty() => self.prepare(only, declared).await.map(Some),
+            Some(_) => {
+                fail(ErrorKind::Invalid, "a prepared statement has one query").map_err(failed)
+            }
+        }
+    }
+
+    fn get_parameter_types(&self, prepared: &Prepared) -> PgWireResult<Vec<Type>> {
+        Ok(prepared.parameters.clone())
+    }
+
+    fn get_result_schema(
+        &self,
+        prepared: &Prepared,
+        format: Option<&Format>,
+    ) -> PgWireResult<Vec<FieldInfo>> {
+        let format = format.unwrap_or(&Format::UnifiedText);
+        match (&prepared.plan, &prepared.parsed) {
+            (Some(plan), _) => arrow_schema_to_pg_fields(&types::described(plan), format, None),
+            (None, Statement::ShowVariable { variable }) => {
+                let name = commands::setting_name(variable);
+                Ok(vec![FieldInfo::new(name, None, None, Type::TEXT, format.format_for(0))])
+            }
+            (None, _) => Ok(Vec::new()),
+        }
+    }
+}
+
+#[async_trait]
+impl ExtendedQueryHandler for Connection {
+    type Statement = Prepared;
+    type QueryParser = Self;
+
+    fn query_parser(&self) -> Arc<Self> {
+        Arc::new(self.clone())
+    }
+
+    /// Streams the rows if the client wants all of them. The library would collect them first.
+    async fn on_execute<C>(&self, client: &mut C, execute: Execute) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<Backend> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore<Statement = Prepared>,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let name = execute.name.as_deref().unwrap_or(DEFAULT_NAME);
+        if let Some(Entry::Value(portal)) = client.portal_store().get_portal(name)
+            && (execute.max_rows == 0 || portal.statement.statement.plan.is_none())
+            && matches!(*portal.state().lock().await, PortalExecutionState::Initial)
+        {
+            let response = self.do_query(client, &portal, 0).await?;
+            *portal.state().lock().await = PortalExecutionState::Finished;
+            return self.respond(client, response, false).await;
+        }
+        self._on_execute(client, execute).await?;
+        Ok(self.send_notices(client).await?)
+    }
+
+    async fn do_query<C>(
+        &self,
+        _: &mut C,
+        portal: &Portal<Prepared>,
+        _: usize,
+    ) -> PgWireResult<Response>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<Backend> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore<Statement = Prepared>,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let prepared = &portal.statement.statement;
+        let bound = prepared.plan.clone().map(|plan| {
+            let types: Vec<_> = prepared.parameters.iter().map(Some).collect();
+            let values = deserialize_parameters_with_server_types(portal, &[], &types)?;
+            plan.replace_params_with_values(&values).map_err(failed)
+        });
+        self.execute(prepared, bound.transpose()?.as_ref(), &portal.result_column_format).await
+    }
+}

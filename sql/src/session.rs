@@ -1,0 +1,164 @@
+//! Plans and runs queries. Every statement of a user passes [`Session::plan`], which lets only reads through.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::error::Result;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder, TaskContext};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::execute_stream;
+use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement as Parsed;
+use datafusion::sql::sqlparser::ast;
+use datafusion_postgres::datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
+use datafusion_postgres::datafusion_pg_catalog::setup_pg_catalog;
+use futures_util::stream::try_unfold;
+use futures_util::{StreamExt, TryStreamExt};
+use net_sql_wire::limits::MAX_OPERATOR_BYTES;
+use net_sql_wire::{ErrorKind, TableSchema};
+use tokio::sync::Mutex;
+
+use crate::error::fail;
+use crate::fragment::SplitAtLogs;
+use crate::link::Link;
+use crate::logs::LogFunction;
+use crate::settings::{Options, Settings};
+use crate::source::Batches;
+use crate::statement::Statement;
+use crate::tables::{NodeTable, UTC};
+use crate::{dialect, functions};
+
+pub(crate) const DATABASE: &str = "aspen";
+
+/// DataFusion with its limits and its functions, and without tables.
+pub(crate) fn base_context() -> Result<SessionContext> {
+    let mut config = SessionConfig::new()
+        .with_default_catalog_and_schema(DATABASE, "public")
+        .with_information_schema(true)
+        .with_target_partitions(1);
+    let options = config.options_mut();
+    options.execution.time_zone = Some(UTC.to_owned());
+    options.explain.physical_plan_only = true;
+    options.sql_parser.map_string_types_to_utf8view = false;
+    let runtime = RuntimeEnvBuilder::new()
+        .with_memory_limit(MAX_OPERATOR_BYTES, 1.0)
+        .with_disk_manager_builder(
+            DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
+        )
+        .build_arc()?;
+    runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
+    let mut context = SessionContext::new_with_config_rt(config, runtime);
+    datafusion_functions_json::register_all(&mut context)?;
+    Ok(context)
+}
+
+pub(crate) struct Session {
+    pub(crate) link: Arc<Link>,
+    pub(crate) settings: Arc<std::sync::Mutex<Settings>>,
+    /// A `SessionContext` would copy all functions several times for each query.
+    state: Mutex<SessionState>,
+    task: Arc<TaskContext>,
+}
+
+impl Session {
+    pub(crate) fn new(link: &Arc<Link>, tables: Vec<TableSchema>) -> Result<Self> {
+        let (context, settings) = (base_context()?, Arc::default());
+        let task = context.task_ctx();
+        for table in tables {
+            context.register_table(table.name.clone(), Arc::new(NodeTable::new(table)))?;
+        }
+        context.register_udtf("log", Arc::new(LogFunction));
+        functions::register(&context, Arc::clone(&settings));
+        let state = context.state();
+        let mut rules = state.physical_optimizers().to_vec();
+        rules.insert(0, Arc::new(SplitAtLogs(task.clone())));
+        let state = SessionStateBuilder::new_from_existing(state)
+            .with_physical_optimizer_rules(rules)
+            .build();
+        Ok(Self { link: link.clone(), settings, state: state.into(), task })
+    }
+
+    pub(crate) async fn parse(&self, sql: &str) -> Result<Vec<ast::Statement>> {
+        let (statements, needs_catalog) = dialect::parse(sql)?;
+        let mut state = self.state.lock().await;
+        // Its tables take longer to load than most queries take.
+        if needs_catalog && !state.scalar_functions().contains_key("pg_table_is_visible") {
+            let context = SessionContext::new_with_state(state.clone());
+            setup_pg_catalog(&context, DATABASE, EmptyContextProvider).map_err(|error| *error)?;
+            *state = context.state();
+        }
+        Ok(statements)
+    }
+
+    pub(crate) async fn plan(&self, statement: ast::Statement) -> Result<LogicalPlan> {
+        let refuse = || {
+            fail(
+                ErrorKind::ReadOnly,
+                "queries only read: use SELECT, EXPLAIN, DESCRIBE or SHOW TABLES",
+            )
+        };
+        if !only_reads(&statement) {
+            return refuse();
+        }
+        let state = self.state.lock().await;
+        let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
+        let reads = SQLOptions::new()
+            .with_allow_ddl(false)
+            .with_allow_dml(false)
+            .with_allow_statements(false);
+        match reads.verify_plan(&plan) {
+            Ok(()) => json_as_text(plan, &state),
+            Err(_) => refuse(),
+        }
+    }
+
+    /// Starts a plan whose parameters have their values.
+    pub(crate) async fn run(
+        &self,
+        plan: &LogicalPlan,
+        options: Options,
+    ) -> Result<(Arc<Statement>, Batches)> {
+        let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
+        let statement = Statement::new(&self.link, options, is_explained);
+        let mut state = self.state.lock().await;
+        state.mark_start_execution();
+        state.config_mut().set_extension(Arc::new(Arc::downgrade(&statement)));
+        let plan = statement.guard(state.create_physical_plan(plan)).await?;
+        let start = (statement.clone(), execute_stream(plan, self.task.clone())?);
+        let batches = try_unfold(start, async |(statement, mut batches)| {
+            let batch = statement.guard(batches.try_next()).await?;
+            Ok(batch.map(|batch| (batch, (statement, batches))))
+        });
+        Ok((statement, batches.boxed()))
+    }
+}
+
+fn only_reads(statement: &ast::Statement) -> bool {
+    use ast::Statement::{Explain, ExplainTable, Query, ShowColumns, ShowFunctions};
+    match statement {
+        Explain { statement, .. } => only_reads(statement),
+        _ => matches!(
+            statement,
+            Query(_) | ExplainTable { .. } | ShowColumns { .. } | ShowFunctions { .. }
+        ),
+    }
+}
+
+/// Turns results of `->` into text. They are unions, which no client reads.
+fn json_as_text(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+    let is_json = |of: &DataType| matches!(of, DataType::Union(..));
+    if !plan.schema().fields().iter().any(|field| is_json(field.data_type())) {
+        return Ok(plan);
+    }
+    let to_text = state.udf("json_union_to_text")?;
+    let columns =
+        plan.schema().iter().map(|column @ (_, field)| match is_json(field.data_type()) {
+            true => to_text.call(vec![column.into()]).alias(field.name()),
+            false => column.into(),
+        });
+    let columns: Vec<Expr> = columns.collect();
+    LogicalPlanBuilder::from(plan).project(columns)?.build()
+}

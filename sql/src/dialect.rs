@@ -1,15 +1,12 @@
-//! Parses SQL, and closes some gaps between DataFusion and PostgreSQL.
+//! Parses SQL.
 
-use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{
-    DataType, ExactNumberInfo, Expr, Statement, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::Statement;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use datafusion_postgres::datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 use net_sql_wire::ErrorKind;
 use net_sql_wire::limits::MAX_QUERY_BYTES;
@@ -43,7 +40,9 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
     // That parser replaces difficult subqueries by NULL, so it must not see queries about data.
     let mut statements = match needs_catalog {
         true => CATALOG_PARSER.parse(sql)?,
-        false => Parser::new(&dialect).with_tokens_with_locations(tokens).parse_statements()?,
+        false => Parser::new(&dialect)
+            .with_tokens_with_locations(tokens.into_iter().flat_map(split_sign).collect())
+            .parse_statements()?,
     };
     for statement in &mut statements {
         if matches!(statement, Statement::ShowTables { .. })
@@ -51,19 +50,16 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
         {
             *statement = Parser::new(&dialect).try_with_sql(OWN_TABLES)?.parse_statement()?;
         }
-        let _ = visit_expressions_mut(statement, adapt);
+        crate::gaps::adapt(statement)?;
     }
     Ok((statements, needs_catalog))
 }
 
-fn adapt(expression: &mut Expr) -> ControlFlow<()> {
-    if let Expr::Cast { data_type, .. } = expression {
-        match data_type {
-            // DataFusion's has only 32 bits.
-            DataType::Float(ExactNumberInfo::None) => *data_type = DataType::DoublePrecision,
-            DataType::JSON | DataType::JSONB => *data_type = DataType::Text,
-            _ => {}
-        }
-    }
-    ControlFlow::Continue(())
+/// The tokenizer takes the `>-` of `seq>-1` for one operator.
+fn split_sign(TokenWithSpan { token, span }: TokenWithSpan) -> impl Iterator<Item = TokenWithSpan> {
+    let is_meant = |it: &Token| matches!(&token, Token::CustomBinaryOperator(text) if *text == format!("{it}-"));
+    let comparison =
+        [Token::Gt, Token::GtEq, Token::Lt, Token::LtEq, Token::Neq].into_iter().find(is_meant);
+    let last = if comparison.is_some() { Token::Minus } else { token };
+    comparison.into_iter().chain([last]).map(move |token| TokenWithSpan { token, span })
 }

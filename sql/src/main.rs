@@ -11,6 +11,7 @@ mod dialect;
 mod error;
 mod fragment;
 mod functions;
+mod gaps;
 mod link;
 mod logs;
 mod postgres;

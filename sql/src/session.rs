@@ -29,7 +29,7 @@ use crate::settings::{Options, Settings};
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{dialect, functions};
+use crate::{dialect, functions, gaps};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -70,6 +70,7 @@ impl Session {
         for table in tables {
             context.register_table(table.name.clone(), Arc::new(NodeTable::new(table)))?;
         }
+        context.register_udf(gaps::AtTimeZone::new().into());
         context.register_udtf("log", Arc::new(LogFunction));
         functions::register(&context, Arc::clone(&settings));
         let state = context.state();
@@ -110,7 +111,7 @@ impl Session {
             .with_allow_dml(false)
             .with_allow_statements(false);
         match reads.verify_plan(&plan) {
-            Ok(()) => json_as_text(plan, &state),
+            Ok(()) => gaps::check_subqueries(&plan).and_then(|()| json_as_text(plan, &state)),
             Err(_) => refuse(),
         }
     }

@@ -37,6 +37,27 @@ class Clients(Case):
                     self.assertEqual(own.execute(query, binary=True).fetchall(), expected)
                     self.assertEqual(self.it.sql(query), expected)
 
+    def test_differences_of_datafusion_are_translated_or_refused(self):
+        instant = datetime.datetime.fromisoformat("2026-01-01T20:00:00+02:00")
+        translated = [
+            ("SELECT %s AT TIME ZONE 'Asia/Tokyo' AS a, %s AT TIME ZONE 'Asia/Tokyo' AS b", [instant, instant.replace(tzinfo=None)]),
+            ("SELECT timestamptz '2026-07-01 20:00:00+00' AT TIME ZONE 'Europe/Berlin' AS a", None),
+            ("SELECT %s AS a, %s AS b, %s AS c", [instant, instant.date(), b"\0\xff"]),
+            (r"SELECT count(*), '\xff00'::bytea AS a WHERE 1>-1", None),
+            ("SELECT count(*) FROM (VALUES (1), (2)) a(x) WHERE x NOT IN (SELECT y FROM (VALUES (1), (NULL)) b(y))", None),
+        ]
+        refused = [
+            "'abc' SIMILAR TO 'b'", "1 EXCEPT ALL SELECT 1", "* FROM kv TABLESAMPLE bernoulli(1)", "to_char(now(), 'YYYY')",
+            "1 WHERE 3 NOT IN (SELECT lease_id FROM kv)", "1 FROM kv WHERE key = 'a' OR version NOT IN (SELECT lease_id FROM kv)",
+        ]
+        with postgres() as peer, self.it.connect() as own:
+            own.row_factory = peer.row_factory = psycopg.rows.dict_row
+            for query in translated:
+                with self.subTest(query):
+                    self.assertEqual(own.execute(*query).fetchall(), peer.execute(*query).fetchall())
+            for rest in refused:
+                self.assertRaises(psycopg.NotSupportedError, own.execute, f"SELECT {rest}")
+
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}
         self.assertLess({table["name"] for table in self.it.json("table", "ls")["tables"]}, names)

@@ -4,6 +4,7 @@ import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
 import psycopg
 from harness import ENDLESS, Case, eventually
@@ -36,6 +37,18 @@ class Safety(Case):
         self.assertIn("MiB", self.it.cli("sql", "SELECT repeat('x', 2000000000)", code=1))
         with self.it.connect() as own, self.assertRaisesRegex(psycopg.OperationalError, "MiB"):
             own.execute("SELECT repeat('x', 2000000000)")
+
+    def test_many_scans_of_large_values_take_little_memory_of_the_node(self):
+        def peak_mib():
+            return int(Path(f"/proc/{self.it.nodes[0].pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+        self.it.load({f"v/{n}": "x" * 1_000_000 for n in range(8)})
+        scans = " UNION ALL ".join(f"SELECT key FROM kv WHERE key LIKE 'v/%' AND octet_length(value) > {n}" for n in range(12))
+        token, before = self.it.token("wide", "read:v/"), peak_mib()
+        with ThreadPoolExecutor(15) as threads:
+            answers = threads.map(lambda _: len(self.it.sql(scans, "--timeout=5m", ASPEN_TOKEN=token)), range(15))
+            self.assertEqual(set(answers), {96})
+        self.assertLess(peak_mib() - before, 200)
 
     def test_time_is_limited(self):
         self.assertIn("longer than 1s", self.it.cli("--timeout", "1s", "sql", ENDLESS, code=7))

@@ -56,6 +56,11 @@ fn program() -> io::Result<PathBuf> {
     beside.into_iter().chain(others).find(|it| it.is_file()).ok_or(io::ErrorKind::NotFound.into())
 }
 
+/// Fails with advice if this node lacks the engine.
+pub fn find_engine() -> QueryResult<()> {
+    program().map(drop).map_err(|error| cannot_start(&error))
+}
+
 /// A running engine. Dropping it kills the process.
 pub(crate) struct Engine(Child);
 

@@ -24,5 +24,6 @@ mod tables;
 
 pub use answer::Answer;
 pub use catalog::{Catalog, Credentials, Cursor, OpenMesh, Resource, View, query_error};
+pub use engine::find_engine;
 pub use net_sql_wire as wire;
 pub use queries::{Connection, Queries, SERVICE};

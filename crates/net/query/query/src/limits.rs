@@ -6,7 +6,12 @@ use core::time::Duration;
 pub const MAX_ENGINES: usize = 32;
 /// Engines for steps over logs, shared in the same way. Further steps wait.
 pub const MAX_STEP_ENGINES: usize = 6;
-/// Open scans of one engine, and open statements. A scan by an index holds up to 2 MiB.
+/// Pages of tables on their way to all engines, shared in the same way. Each takes up to 15 MiB with its
+/// copies.
+pub const MAX_PAGES: usize = 6;
+/// Results of steps on their way to all engines, shared in the same way. Most have less than 3 MiB.
+pub const MAX_STEP_RESULTS: usize = 8;
+/// Open scans of one engine, and open statements. They hold no rows between two pages.
 pub const MAX_CURSORS: usize = 64;
 /// Calls of one engine that wait for their turn.
 pub const MAX_WAITING_CALLS: usize = 256;

@@ -1,6 +1,6 @@
 //! Finds the logs of a query, and has their replicas compute its steps.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::iter;
@@ -153,12 +153,15 @@ impl Queries {
             if log.id() != step.extent.id {
                 return Err(ErrorKind::Unavailable.error("it was replaced during the query"));
             }
-            let _slot = self.steps.take(&view.team()).await;
+            let slot = self.steps.take(&view.team()).await;
             let (progress, (output, mut outputs)) = (Arc::default(), mpsc::channel(1));
-            let mut session = Session::new(&self, caller);
+            let mut session = Session::new(&self, caller, &slot);
             session.output = Some(output);
-            *lock(&session.events) =
-                Some(Box::new(EventCursor::new(log, &step, Arc::clone(&progress))));
+            session.events = Some(Mutex::new(vec![Box::new(EventCursor::new(
+                log,
+                &step,
+                Arc::clone(&progress),
+            ))]));
             let output = tokio::select! {
                 biased;
                 Some(output) = outputs.recv() => Some(output?),

@@ -12,7 +12,7 @@ use net_sql_wire::{ErrorKind, Output, Query, QueryError, QueryResult, Step, Tabl
 use tokio::sync::{Notify, mpsc};
 
 use crate::engine::on_query_threads;
-use crate::limits::{LOG_PATIENCE, MAX_ENGINES, MAX_STEP_ENGINES};
+use crate::limits::{LOG_PATIENCE, MAX_ENGINES, MAX_PAGES, MAX_STEP_ENGINES, MAX_STEP_RESULTS};
 use crate::session::Session;
 use crate::slots::{Slot, Slots};
 use crate::{Catalog, Credentials, tables};
@@ -27,6 +27,8 @@ pub struct Queries {
     pub(crate) logs: Logs,
     pub(crate) catalog: Arc<dyn Catalog>,
     pub(crate) steps: Arc<Slots>,
+    pub(crate) pages: Arc<Slots>,
+    pub(crate) results: Arc<Slots>,
     engines: Arc<Slots>,
 }
 
@@ -43,12 +45,17 @@ pub struct Connection {
 impl Queries {
     /// Queries over the tables of a catalogue and of the mesh. `logs` are those of the node's own storage.
     pub fn new(node: &MeshNode, logs: &Logs, catalog: Arc<dyn Catalog>) -> Self {
-        let [engines, steps] = [MAX_ENGINES, MAX_STEP_ENGINES].map(Slots::new).map(Arc::new);
+        let [engines, steps, pages, results] =
+            [MAX_ENGINES, MAX_STEP_ENGINES, MAX_PAGES, MAX_STEP_RESULTS]
+                .map(Slots::new)
+                .map(Arc::new);
         Self {
             node: node.clone(),
             logs: logs.clone().with_timeout(LOG_PATIENCE),
             catalog,
             steps,
+            pages,
+            results,
             engines,
         }
     }
@@ -81,8 +88,8 @@ impl Queries {
 
     /// Runs an engine for a connection, until one of them ends.
     pub async fn connect(&self, caller: Credentials, connection: Connection) -> QueryResult<()> {
-        let (_slot, tables) = self.admit(&caller).await?;
-        let mut session = Session::new(self, caller);
+        let (slot, tables) = self.admit(&caller).await?;
+        let mut session = Session::new(self, caller, &slot);
         session.cancel = connection.cancel;
         on_query_threads(
             session.run(Task::Connection(tables, connection.key), Some(connection.socket)),
@@ -95,7 +102,7 @@ impl Queries {
         let slot = self.engines.try_take(&view.team()).ok_or_else(|| {
             ErrorKind::Unavailable.error(format!(
                 "too many queries and SQL connections: a node has {MAX_ENGINES}, and a team at most half of \
-                 them. Close some, or try again"
+                 the places that others leave. Close some, or try again"
             ))
         })?;
         let mut all = [view.tables(), tables::schemas(&*view)].concat();
@@ -139,8 +146,8 @@ impl Queries {
             )));
         }
         let work = async {
-            let (_slot, tables) = self.admit(&caller).await?;
-            let mut session = Session::new(&self, caller);
+            let (slot, tables) = self.admit(&caller).await?;
+            let mut session = Session::new(&self, caller, &slot);
             session.output = Some(output);
             session.run(Task::Query(tables, query), None).await
         };

@@ -15,7 +15,7 @@ use net_sql_wire::{
 use net_types::lock;
 use tokio::io::BufReader;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{Notify, OnceCell, Semaphore, mpsc};
+use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -23,6 +23,7 @@ use crate::engine::Engine;
 use crate::limits::{
     CANCEL_TIME, CHECK_INTERVAL, MAX_CURSORS, MAX_ENGINE_SILENCE, MAX_WAITING_CALLS,
 };
+use crate::slots::{Slot, Team};
 use crate::{Credentials, Cursor, Queries, View, tables};
 
 /// All parts of a table that are left, and the wanted columns.
@@ -32,13 +33,19 @@ type OpenScan = (VecDeque<Box<dyn Cursor>>, Vec<usize>);
 /// brings back an entry that was closed.
 type Entries<T> = HashMap<u64, Arc<T>>;
 
+/// The right to hold a large reply in memory, until it is written.
+type Room = (Option<OwnedSemaphorePermit>, Option<Slot>);
+
 pub(crate) struct Session {
     queries: Queries,
     caller: Credentials,
+    team: Team,
+    /// One page at a time, so that a stuck engine holds only one of the node's places for pages.
+    page_turn: Arc<Semaphore>,
     /// Takes the answer, unless the engine talks to its client itself.
     pub(crate) output: Option<mpsc::Sender<QueryResult<Output>>>,
     /// The only table of an engine that computes a step.
-    pub(crate) events: Mutex<Option<Box<dyn Cursor>>>,
+    pub(crate) events: Option<Mutex<Vec<Box<dyn Cursor>>>>,
     pub(crate) cancel: Arc<Notify>,
     pong: Notify,
     turns: Semaphore,
@@ -62,10 +69,23 @@ fn entry<T>(entries: &Mutex<Entries<T>>, id: u64) -> QueryResult<Arc<T>> {
 }
 
 impl Session {
-    pub(crate) fn new(queries: &Queries, caller: Credentials) -> Self {
+    pub(crate) fn new(queries: &Queries, caller: Credentials, slot: &Slot) -> Self {
+        let (team, page_turn) = (slot.team().clone(), Arc::new(Semaphore::new(1)));
         let (output, events, cancel, pong, statements, cursors) = Default::default();
         let (queries, turns) = (queries.clone(), Semaphore::new(MAX_ENGINE_CALLS));
-        Self { queries, caller, output, events, cancel, pong, turns, statements, cursors }
+        Self {
+            queries,
+            caller,
+            team,
+            page_turn,
+            output,
+            events,
+            cancel,
+            pong,
+            turns,
+            statements,
+            cursors,
+        }
     }
 
     /// Runs an engine until its task is done.
@@ -86,7 +106,7 @@ impl Session {
     async fn receive(
         self: &Arc<Self>,
         reader: OwnedReadHalf,
-        outbox: &mpsc::Sender<ToEngine>,
+        outbox: &mpsc::Sender<(ToEngine, Room)>,
     ) -> QueryResult<()> {
         let (mut reader, mut tasks) = (BufReader::new(reader), JoinSet::new());
         let mut calls = HashMap::<u64, AbortHandle>::new();
@@ -111,7 +131,11 @@ impl Session {
                     let (session, outbox) = (self.clone(), outbox.clone());
                     let task = tasks.spawn(async move {
                         let _turn = session.turns.acquire().await;
-                        outbox.send(ToEngine::Reply(id, session.answer(call).await)).await.is_ok()
+                        let room = session.room_for(&call).await;
+                        outbox
+                            .send((ToEngine::Reply(id, session.answer(call).await), room))
+                            .await
+                            .is_ok()
                     });
                     calls.insert(id, task);
                 }
@@ -121,10 +145,12 @@ impl Session {
     }
 
     /// Returns once the engine is stuck in one computation, where it obeys no time limit.
-    async fn watch(&self, outbox: &mpsc::Sender<ToEngine>) -> QueryError {
+    async fn watch(&self, outbox: &mpsc::Sender<(ToEngine, Room)>) -> QueryError {
         let answers = async |message, time| {
             let pong = self.pong.notified();
-            timeout(time, async { tokio::join!(outbox.send(message), pong) }).await.is_ok()
+            timeout(time, async { tokio::join!(outbox.send((message, Room::default())), pong) })
+                .await
+                .is_ok()
         };
         let pings = async {
             while answers(ToEngine::Ping, MAX_ENGINE_SILENCE).await {
@@ -157,6 +183,18 @@ impl Session {
         self.queries.catalog.view(&self.caller).await
     }
 
+    async fn room_for(&self, call: &Call) -> Room {
+        match call {
+            // The few engines for steps are limited by their own places.
+            Call::Explain(_) | Call::Fetch(..) if self.events.is_none() => {
+                let turn = self.page_turn.clone().acquire_owned().await.ok();
+                (turn, Some(self.queries.pages.take(&self.team).await))
+            }
+            Call::Step(_) => (None, Some(self.queries.results.take(&self.team).await)),
+            _ => Room::default(),
+        }
+    }
+
     async fn answer(&self, call: Call) -> QueryResult<Reply> {
         match call {
             Call::Explain(scan) => {
@@ -178,8 +216,8 @@ impl Session {
     }
 
     async fn open(&self, scan: &Scan) -> QueryResult<Vec<Box<dyn Cursor>>> {
-        if let Some(events) = lock(&self.events).take() {
-            return Ok(vec![events]);
+        if let Some(events) = &self.events {
+            return Ok(std::mem::take(&mut *lock(events)));
         }
         let statement = entry(&self.statements, scan.statement)?;
         let view = statement.get_or_try_init(|| self.view()).await?;
@@ -213,10 +251,10 @@ impl Session {
 async fn send(
     mut engine: OwnedWriteHalf,
     task: Task,
-    mut queued: mpsc::Receiver<ToEngine>,
+    mut queued: mpsc::Receiver<(ToEngine, Room)>,
 ) -> std::io::Result<()> {
     write_frame(&mut engine, task).await?;
-    while let Some(message) = queued.recv().await {
+    while let Some((message, _room)) = queued.recv().await {
         write_frame(&mut engine, message).await?;
     }
     Ok(())

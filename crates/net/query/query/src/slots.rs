@@ -4,7 +4,7 @@
 
 use tokio::sync::watch;
 
-type Team = Option<String>;
+pub(crate) type Team = Option<String>;
 
 pub(crate) struct Slots {
     capacity: usize,
@@ -39,6 +39,12 @@ impl Slots {
             // This holds the sender.
             let _ = changes.changed().await;
         }
+    }
+}
+
+impl Slot {
+    pub(crate) fn team(&self) -> &Team {
+        &self.1
     }
 }
 

@@ -111,7 +111,11 @@ impl MeshCursor {
     async fn logs(&self, page: &mut PageWriter<'_>) -> QueryResult<()> {
         let logs = self.queries.list_logs(&mut |notice| page.notice(notice)).await?;
         for log in logs.iter().filter(|log| self.view.may_read(Resource::Log(&log.manifest.name))) {
-            // Without a leader, the counts may be too low.
+            if log.leader.is_none() {
+                page.notice(Notice::Warning(
+                    "some logs have no leader, so their counts are unknown and NULL".into(),
+                ));
+            }
             let [events, first, next] =
                 [log.events, log.first, log.next].map(|it| log.leader.and(Some(it)).into());
             page.row(&[

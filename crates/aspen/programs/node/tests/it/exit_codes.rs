@@ -257,6 +257,11 @@ const COMMANDS: &[(&str, i32)] = &[
     ("repo ls", 0),
     ("table ls", 0),
     ("table rows none", NOT_FOUND),
+    ("index create owner --field owner", 0),
+    ("index create owner --field other", CONDITION),
+    ("index ls", 0),
+    ("index rm owner", 0),
+    ("index rm owner", NOT_FOUND),
     ("repo show team/none", NOT_FOUND),
     ("repo set team/none --approvals 1", NOT_FOUND),
     ("repo rm team/none --yes", NOT_FOUND),
@@ -322,7 +327,8 @@ const COMMANDS: &[(&str, i32)] = &[
 ];
 
 /// Commands that ask no cluster, or not before they are used, or wait for it or for other programs.
-const OFFLINE: [&str; 19] = [
+const OFFLINE: [&str; 20] = [
+    "sql",
     "pub",
     "sub",
     "reserve",
@@ -435,7 +441,7 @@ fn listed() -> BTreeSet<String> {
     };
     let in_group = |group: String| match group.as_str() {
         "audit" | "completions" | "deck" | "login" | "programs" | "pub" | "reservations"
-        | "reserve" | "sub" | "run" | "top" | "whoami" => vec![group],
+        | "reserve" | "sub" | "sql" | "run" | "top" | "whoami" => vec![group],
         _ => names(Some(&group)).iter().map(|name| format!("{group} {name}")).collect(),
     };
     names(None).into_iter().flat_map(in_group).collect()

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 21] = [
+const ANY_TOKEN: [(&str, &str); 22] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
@@ -26,6 +26,7 @@ const ANY_TOKEN: [(&str, &str); 21] = [
     ("ListAuthors", "public keys"),
     ("ListPlugins", "callers must find the plugins and their requests"),
     ("LogIn", "it is about the caller's own token"),
+    ("OpenSql", "it gives no access: each query shows its token"),
     ("ServiceList", "names of services; their instances need a right"),
     (
         "SyncProgram",

@@ -31,9 +31,9 @@ pub(crate) async fn open(
 ) -> QueryResult<Box<dyn Cursor>> {
     let asked = scan.conditions.numbers("revision");
     let asked = asked.start.max(1)..asked.end.min(snapshot.revision.0 + 1);
-    let left = first_kept(&snapshot, asked.clone()).await?..asked.end;
-    let text = format!("the history before revision {} was compacted", left.start);
-    let notice = (left.start > asked.start).then_some(Notice::Warning(text));
+    let first = first_kept(&snapshot, asked.start..snapshot.revision.0 + 1).await?;
+    let text = format!("the history before revision {first} was compacted");
+    let (left, notice) = (first..asked.end, (first > asked.start).then_some(Notice::Warning(text)));
     let plan = format!("keys {wanted}, revisions {left:?}");
     Ok(Box::new(History { snapshot, keys: wanted.and(&USER_KEYS), left, notice, plan }))
 }

@@ -17,7 +17,7 @@ use serde::Deserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 
-use crate::limits::{MAX_INDEX_MATCHES, MAX_TERM_BYTES};
+use crate::limits::{MAX_MATCH_BYTES, MAX_TERM_BYTES};
 
 const UNCLEAR: u8 = 0;
 const NUMBER: u8 = 1;
@@ -42,6 +42,22 @@ pub(crate) struct IndexVersion {
     pub(crate) spec: IndexSpec,
     pub(crate) revision: Revision,
     sorted: OrdSet<(Bytes, Bytes)>,
+}
+
+/// The keys that a search has found.
+#[derive(Default)]
+pub(crate) struct Matches {
+    pub(crate) keys: Vec<Range>,
+    pub(crate) bytes: usize,
+}
+
+impl Matches {
+    /// Says whether they are still within their limit.
+    pub(crate) fn add(&mut self, key: &[u8]) -> bool {
+        self.keys.push(Range::point(key));
+        self.bytes += size_of::<Range>() + 2 * key.len();
+        self.bytes <= MAX_MATCH_BYTES
+    }
 }
 
 impl Index {
@@ -76,7 +92,7 @@ impl IndexVersion {
         keys: &RangeSet,
         conditions: &Conditions,
         now: &ClusterTime,
-    ) -> Option<Vec<Range>> {
+    ) -> Option<Matches> {
         if keys.and(&Range::prefix(self.spec.prefix.as_bytes()).into()) != *keys {
             return None;
         }
@@ -89,10 +105,11 @@ impl IndexVersion {
             let from = self.sorted.range((Bytes::from(start.clone()), Bytes::new())..);
             from.take_while(|(term, _)| end.as_ref().is_none_or(|end| term < end))
         });
-        let mut found =
-            entries.filter(|(_, key)| keys.contains(key)).map(|(_, key)| Range::point(key));
-        let first = found.by_ref().take(MAX_INDEX_MATCHES).collect();
-        found.next().is_none().then_some(first)
+        let mut found = Matches::default();
+        entries
+            .filter(|(_, key)| keys.contains(key))
+            .all(|(_, key)| found.add(key))
+            .then_some(found)
     }
 }
 
@@ -238,8 +255,9 @@ mod tests {
             let operand = Operand { column: "value".into(), field: Some("a".into()), is_number };
             let conditions = Conditions(vec![(operand, Range::point(value).into())]);
             let now = ClusterTime { wall_ms: 0, log_time: LogTime(0) };
-            let found =
-                RangeSet::from(version.find(&Range::prefix(prefix).into(), &conditions, &now)?);
+            let found = RangeSet::from(
+                version.find(&Range::prefix(prefix).into(), &conditions, &now)?.keys,
+            );
             Some(found.ranges().iter().map(|key| key.start[1] - b'0').collect::<Vec<_>>())
         };
         assert_eq!(find(b"k", false, b"x").unwrap(), [0, 4, 5]);

@@ -11,8 +11,10 @@ use bytes::Bytes;
 use net_query::Cursor;
 use net_query::wire::ColumnType::{self, Binary, Integer, Text, Time};
 use net_query::wire::{Cell, Conditions, Notice, PageWriter, QueryResult, Range, RangeSet, Scan};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::limits::MAX_INDEX_MATCHES;
+use crate::index::Matches;
+use crate::limits::MAX_ALL_MATCH_BYTES;
 use crate::snapshot::{RangeReader, Snapshot, store_error};
 use crate::view::USER_KEYS;
 
@@ -34,6 +36,8 @@ const VALUE: usize = 1;
 /// The positions of all columns that need the value.
 const OF_VALUE: [usize; 3] = [VALUE, 2, 9];
 
+static MATCH_MEMORY: Semaphore = Semaphore::const_new(MAX_ALL_MATCH_BYTES);
+
 pub(crate) async fn open(
     snapshot: Arc<Snapshot>,
     wanted: &RangeSet,
@@ -44,8 +48,13 @@ pub(crate) async fn open(
         true => by_index(&snapshot, &keys, &scan.conditions).await?,
         false => None,
     };
-    let (plan, keys) = found.unwrap_or_else(|| (format!("keys {wanted}"), keys));
-    Ok(Box::new(KeyCursor { plan, reader: RangeReader::new(snapshot, &keys) }))
+    let memory =
+        found.as_ref().and_then(|(_, it)| MATCH_MEMORY.try_acquire_many(it.bytes as u32).ok());
+    let (plan, keys) = match found.filter(|_| memory.is_some()) {
+        Some((plan, found)) => (plan, found.keys.into()),
+        None => (format!("keys {wanted}"), keys),
+    };
+    Ok(Box::new(KeyCursor { plan, reader: RangeReader::new(snapshot, &keys), _memory: memory }))
 }
 
 /// The keys that the best index finds, and all keys that have changed since its revision. So an index that
@@ -54,24 +63,22 @@ async fn by_index(
     snapshot: &Snapshot,
     keys: &RangeSet,
     conditions: &Conditions,
-) -> QueryResult<Option<(String, RangeSet)>> {
+) -> QueryResult<Option<(String, Matches)>> {
     let usable = snapshot.indexes.iter().filter(|index| index.revision <= snapshot.revision);
     let each =
         usable.filter_map(|index| Some((index, index.find(keys, conditions, &snapshot.now)?)));
-    let Some((index, mut found)) = each.min_by_key(|(_, found)| found.len()) else {
+    let Some((index, mut found)) = each.min_by_key(|(_, found)| found.bytes) else {
         return Ok(None);
     };
     let mut unseen = index.revision.0 + 1..snapshot.revision.0 + 1;
     while !unseen.is_empty() {
         match snapshot.changes(keys, &mut unseen, MAX_SCAN_LIMIT).await {
-            Ok(changes) if found.len() + changes.len() <= MAX_INDEX_MATCHES => {
-                found.extend(changes.iter().map(|change| Range::point(change.key.as_bytes())));
-            }
+            Ok(changes) if changes.iter().all(|change| found.add(change.key.as_bytes())) => {}
             Err(error) if error.code != ErrorCode::Compacted => return Err(store_error(error)),
             Ok(_) | Err(_) => return Ok(None),
         }
     }
-    Ok(Some((format!("index {}", index.spec.name), found.into())))
+    Ok(Some((format!("index {}", index.spec.name), found)))
 }
 
 /// The cells `value`, `binary_value` and `bytes`.
@@ -90,6 +97,7 @@ pub(crate) fn value_cells<'v>(value: &'v Bytes, page: &mut PageWriter<'_>) -> [C
 struct KeyCursor {
     plan: String,
     reader: RangeReader,
+    _memory: Option<SemaphorePermit<'static>>,
 }
 
 #[async_trait]

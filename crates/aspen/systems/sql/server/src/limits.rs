@@ -6,8 +6,11 @@ use core::time::Duration;
 pub const MAX_INDEX_BYTES: usize = 512 << 20;
 /// Bytes of a text that an index keeps. Longer texts with the same start are all read.
 pub const MAX_TERM_BYTES: usize = 128;
-/// Keys that a query reads through an index. For more it scans, which is faster for each key.
-pub const MAX_INDEX_MATCHES: usize = 50_000;
+/// Memory for the keys that one scan finds by an index: about 50,000 short keys. For more it reads its whole
+/// range, which is faster for each key.
+pub const MAX_MATCH_BYTES: usize = 5 << 20;
+/// The same for all open scans of a member.
+pub const MAX_ALL_MATCH_BYTES: usize = 64 << 20;
 /// Time after which a member tries again to build an index that was too large.
 pub const INDEX_RETRY: Duration = Duration::from_secs(600);
 /// Ranges into which conditions on several parts of a key may split a table.

@@ -48,6 +48,7 @@ pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> 
         part.work(sql.cluster.indexes.clone().follow(site.store.clone())).work(sql.clone().serve()),
     );
     let Some(port) = settings.sql_port else { return Ok(part) };
+    net_query::find_engine().map_err(|error| InvalidSetting::new("--sql-port", error.message))?;
     let text = "beyond loopback SQL clients need access tokens: add --enable-token-auth";
     let tokens = site
         .ports
@@ -73,7 +74,7 @@ impl Sql {
             Ok(_served) => {
                 // Only this task sets it.
                 let _ = self.queries.set(queries);
-                core::future::pending().await;
+                core::future::pending::<()>().await;
             }
             Err(error) => tracing::error!(%error, "cannot answer queries"),
         }

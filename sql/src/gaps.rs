@@ -1,0 +1,210 @@
+//! SQL that DataFusion accepts and answers differently from PostgreSQL. It is translated or refused.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::functions::datetime::expr_fn::to_local_time;
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr as Planned, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDFImpl,
+    Signature, Volatility,
+};
+use datafusion::sql::sqlparser::ast::{
+    DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier,
+    Statement, TableFactor, Value, VisitMut, VisitorMut,
+};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use net_sql_wire::ErrorKind;
+
+use crate::error::fail;
+
+fn refuse<T>(what: &str) -> Result<T> {
+    fail(ErrorKind::Unsupported, format!("not supported: {what}"))
+}
+
+pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
+    statement.visit(&mut Adapter).break_value().map_or(Ok(()), refuse)
+}
+
+struct Adapter;
+
+impl VisitorMut for Adapter {
+    /// The construct that is refused, and advice.
+    type Break = &'static str;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        adapt_body(&mut query.body)
+    }
+
+    fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
+        match table {
+            TableFactor::Table { sample: Some(_), .. }
+            | TableFactor::Derived { sample: Some(_), .. } => {
+                Break("TABLESAMPLE. Use WHERE random() < 0.01")
+            }
+            _ => Continue(()),
+        }
+    }
+
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        match expression {
+            Expr::SimilarTo { .. } => {
+                return Break("SIMILAR TO. Use LIKE, or ~ with a regular expression");
+            }
+            Expr::Function(call)
+                if call.name.to_string().eq_ignore_ascii_case("to_char")
+                    && !call.args.to_string().contains('%') =>
+            {
+                return Break(
+                    "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
+                );
+            }
+            Expr::AtTimeZone { timestamp, time_zone } => {
+                let call = format!(
+                    "{}({timestamp}, {timestamp} AT TIME ZONE {time_zone})",
+                    AtTimeZone::NAME
+                );
+                match Parser::new(&PostgreSqlDialect {})
+                    .try_with_sql(&call)
+                    .and_then(|mut it| it.parse_expr())
+                {
+                    Ok(call) => *expression = call,
+                    Err(_) => return Break("this use of AT TIME ZONE"),
+                }
+            }
+            Expr::Cast { data_type, expr, .. } => adapt_cast(expr, data_type),
+            _ => {}
+        }
+        Continue(())
+    }
+}
+
+fn adapt_cast(value: &mut Expr, to: &mut DataType) {
+    match (&*to, value) {
+        // DataFusion's has only 32 bits.
+        (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
+        (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
+        (DataType::Bytea, Expr::Value(literal)) => {
+            if let Value::SingleQuotedString(text) = &literal.value
+                && let Some(digits) = text.strip_prefix("\\x")
+            {
+                literal.value = Value::HexStringLiteral(digits.to_owned());
+            }
+        }
+        _ => {}
+    }
+}
+
+fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
+    match body {
+        SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. }
+            if *op != SetOperator::Union =>
+        {
+            return Break("EXCEPT ALL and INTERSECT ALL. Leave out ALL");
+        }
+        SetExpr::SetOperation { left, right, .. } => {
+            adapt_body(left)?;
+            adapt_body(right)?;
+        }
+        SetExpr::Select(select) => name_calls(&mut select.projection),
+        _ => {}
+    }
+    Continue(())
+}
+
+/// Names the column of `count(*)` by its function, unless another column may have that name.
+fn name_calls(items: &mut [SelectItem]) {
+    let texts: Vec<_> = items.iter().map(|item| item.to_string().to_ascii_lowercase()).collect();
+    for item in items {
+        let SelectItem::UnnamedExpr(expr @ Expr::Function(call)) = &*item else { continue };
+        let name = call.name.to_string().to_ascii_lowercase();
+        if texts.iter().filter(|text| text.contains(&name) || text.ends_with('*')).count() == 1 {
+            *item = SelectItem::ExprWithAlias {
+                expr: expr.clone(),
+                alias: Ident::with_quote('"', name),
+            };
+        }
+    }
+}
+
+/// Refuses `IN (SELECT ..)` in places where DataFusion would give false for NULL, and that matters.
+pub(crate) fn check_subqueries(plan: &LogicalPlan) -> Result<()> {
+    let check = |node: &LogicalPlan| {
+        let LogicalPlan::Filter(filter) = node else { return Ok(TreeNodeRecursion::Continue) };
+        let is_exact = |condition: &Planned| match condition {
+            Planned::InSubquery(test) if test.expr.any_column_refs() => true,
+            other => treats_null_as_false(other),
+        };
+        match split_conjunction(&filter.predicate).into_iter().all(is_exact) {
+            true => Ok(TreeNodeRecursion::Continue),
+            false => refuse(
+                "NOT IN (SELECT ..) of a constant, or within another expression. Use NOT EXISTS",
+            ),
+        }
+    };
+    plan.apply_with_subqueries(check).map(drop)
+}
+
+fn treats_null_as_false(condition: &Planned) -> bool {
+    match condition {
+        Planned::InSubquery(test) => !test.negated,
+        Planned::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
+            treats_null_as_false(&both.left) && treats_null_as_false(&both.right)
+        }
+        other => matches!(other.exists(|it| Ok(matches!(it, Planned::InSubquery(_)))), Ok(false)),
+    }
+}
+
+/// Takes a time, and DataFusion's result of `AT TIME ZONE` for it. That is right for a local time. An instant
+/// must become a local time instead.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct AtTimeZone(Signature);
+
+impl AtTimeZone {
+    const NAME: &str = "at_time_zone";
+
+    pub(crate) fn new() -> Self {
+        Self(Signature::any(2, Volatility::Immutable))
+    }
+}
+
+impl ScalarUDFImpl for AtTimeZone {
+    fn name(&self) -> &str {
+        Self::NAME
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, arguments: &[ArrowType]) -> Result<ArrowType> {
+        match arguments {
+            [ArrowType::Timestamp(_, None), instant] => Ok(instant.clone()),
+            [ArrowType::Timestamp(..), _] => Ok(ArrowType::Timestamp(TimeUnit::Nanosecond, None)),
+            _ => refuse("AT TIME ZONE for this type. Cast the value to timestamp or timestamptz"),
+        }
+    }
+
+    fn simplify(
+        &self,
+        mut arguments: Vec<Planned>,
+        context: &SimplifyContext,
+    ) -> Result<ExprSimplifyResult> {
+        let (Some(zoned), [time]) = (arguments.pop(), &arguments[..]) else {
+            return refuse(Self::NAME);
+        };
+        Ok(ExprSimplifyResult::Simplified(match context.get_data_type(time)? {
+            ArrowType::Timestamp(_, None) => zoned,
+            _ => to_local_time(vec![zoned]),
+        }))
+    }
+
+    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        internal_err!("AT TIME ZONE was not simplified")
+    }
+}

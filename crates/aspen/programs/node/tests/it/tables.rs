@@ -178,6 +178,6 @@ async fn pages_are_bounded_and_their_cursors_reveal_no_key() {
     assert_eq!(code(earlier.clone()).await, ErrorCode::Forbidden);
     let count: usize = pages(&all, earlier).await.iter().map(|page| page.rows.len()).sum();
     assert_eq!(count, MAX_EXAMINED_ROWS + 100);
-    let cut = user.run("table rows logs x --limit 40").json();
+    let cut = user.run("table rows log_names x --limit 40").json();
     assert_eq!((&cut["count"], &cut["is_truncated"]), (&json!(40), &json!(true)));
 }

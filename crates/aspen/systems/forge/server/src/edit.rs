@@ -39,6 +39,8 @@ pub(crate) struct Edit {
     pub(crate) number: u64,
     /// What hooks are told.
     pub(crate) notices: Vec<Notice>,
+    /// Whether pipelines are told of the change.
+    pub(crate) starts_pipelines: bool,
     lock: Lock,
     read: RepoRow,
     /// Has read the row.
@@ -122,6 +124,7 @@ impl Edit {
             refs: Refs::new(),
             number: 0,
             notices: Vec::new(),
+            starts_pipelines: true,
             lock,
             txn,
             nonce,
@@ -217,7 +220,7 @@ impl Edit {
     /// Tells pipelines of a commit. Returns whether the transaction has room for that.
     pub(crate) fn tell(&mut self, event: &Event) -> bool {
         self.events += 1;
-        if self.events <= MAX_EVENTS_PER_TRANSACTION {
+        if self.starts_pipelines && self.events <= MAX_EVENTS_PER_TRANSACTION {
             let after =
                 self.txn.written(&REPOS, &self.row.repo.name).map_or(0, |written| written.0);
             self.set(&EVENTS, &(event.repo_id, Hex(after), Hex(self.events as u64)), event);

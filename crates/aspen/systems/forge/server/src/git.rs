@@ -219,8 +219,8 @@ impl GitCall {
         self.within(GIT_PACK_TIME).memory(MAX_GIT_PACK_MEMORY_BYTES)
     }
 
-    /// For the check of a new pack, which may write a file of so many bytes. Its push has a turn, so it takes
-    /// none from pages and fetches.
+    /// For checking or exporting a pack, which may write a file of so many bytes. The caller has a turn, so it
+    /// takes none from pages and fetches.
     pub(crate) fn for_new_pack(self, bytes: u64) -> Self {
         let call = self.for_packs();
         Self {

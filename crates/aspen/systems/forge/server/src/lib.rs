@@ -18,6 +18,7 @@ mod depth;
 mod diff;
 mod edit;
 mod events;
+mod federation;
 mod fixes;
 mod git;
 mod http;
@@ -119,7 +120,11 @@ impl Forge {
     pub fn part(self: &Arc<Self>) -> WebPart {
         let service = service::ForgeService::new(self.clone());
         let part = Part::service(service).tables(rows::TABLES);
-        WebPart::from(part.work(upkeep::run(self.clone()))).page(http::page(self.clone()))
+        let shared = Arc::new(federation::SharedRepos(self.clone()));
+        self.site.shareables.add(&shared);
+        // The work holds `shared`, and so keeps it registered.
+        let work = async move { upkeep::run(shared.0.clone()).await };
+        WebPart::from(part.work(work)).page(http::page(self.clone()))
     }
 
     /// Brings the cache of a repository up to date, on any member. `NOT_FOUND` if there is no such repository.

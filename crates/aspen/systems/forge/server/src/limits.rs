@@ -88,3 +88,15 @@ pub const PACK_CHECK_BYTES_PER_SECOND: u64 = 512 << 10;
 pub const MAX_COMPARED_BASES: usize = 32;
 /// Bytes of the names of these files, which are arguments of git. With more, every commit of the base counts.
 pub const MAX_COMPARED_PATH_BYTES: usize = 64 << 10;
+/// Refs that one transaction of an import from another cluster changes; each takes two writes.
+pub const MAX_IMPORTED_REFS: usize = 450;
+/// Conflicts that one import reports; up to 600 bytes each.
+pub const MAX_IMPORT_CONFLICTS: usize = 100;
+/// Clusters that a ref remembers having passed through; 10 bytes each.
+pub const MAX_REF_HOPS: usize = 16;
+/// Bytes of the list of refs in an export, in memory. It holds [`MAX_REFS`] of the largest size.
+pub const MAX_EXPORT_HEADER_BYTES: u64 = 48 << 20;
+/// Objects that a follower names to its source; 20 bytes each. With more refs, some objects travel again.
+pub const MAX_SUMMARY_OBJECTS: usize = 13_000;
+/// The newest commits among these objects.
+pub const RECENT_SUMMARY_COMMITS: usize = 1_000;

@@ -61,7 +61,7 @@ pub(crate) struct Push {
 
 /// The new object of a ref.
 #[derive(Clone, Default)]
-struct Tip {
+pub(crate) struct Tip {
     exists: bool,
     /// The name inside it, if it is an annotated tag.
     inner_name: Option<String>,
@@ -73,14 +73,14 @@ struct Tip {
 }
 
 /// The pack of a push. It becomes a blob only if the push changes a ref, and is gone once its row is written.
-struct Objects {
-    checked: Option<Quarantine>,
-    stored: Option<NewPack>,
+pub(crate) struct Objects {
+    pub(crate) checked: Option<Quarantine>,
+    pub(crate) stored: Option<NewPack>,
 }
 
 impl Objects {
     /// Git with the objects that the cache does not have yet.
-    fn git(&self) -> Option<&Git> {
+    pub(crate) fn git(&self) -> Option<&Git> {
         let stored = self.stored.as_ref().map(|pack| &pack.objects);
         self.checked.as_ref().or(stored).map(|objects| &objects.git)
     }
@@ -196,7 +196,11 @@ impl Push {
     }
 
     /// The new object of each command. The check of their folders takes long, so it needs no lock.
-    async fn checked_tips(&self, commands: &[Command], objects: &Objects) -> ApiResult<Vec<Tip>> {
+    pub(crate) async fn checked_tips(
+        &self,
+        commands: &[Command],
+        objects: &Objects,
+    ) -> ApiResult<Vec<Tip>> {
         let git = match objects.git() {
             Some(git) => git.clone(),
             None => self.forge.open(&self.repo).await?.git,
@@ -243,7 +247,7 @@ impl Push {
     }
 
     /// Adds the commands that are allowed to an edit, with their patches and events.
-    async fn plan(
+    pub(crate) async fn plan(
         &self,
         edit: &mut Edit,
         commands: &[Command],

@@ -40,7 +40,7 @@ pub(crate) struct NewPack {
 }
 
 /// Bytes that the forge may write to the disk of a path. It leaves the store enough to accept writes.
-fn room(path: &Path) -> io::Result<u64> {
+pub(crate) fn room(path: &Path) -> io::Result<u64> {
     Ok(DiskUsage::of(path)?.spare_bytes())
 }
 
@@ -99,17 +99,21 @@ impl Quarantine {
 
     /// Checks a new pack and adds its objects. `INVALID_REQUEST` if git rejects it.
     pub(crate) async fn check(&self, pack: &Path) -> ApiResult<()> {
-        let file = File::open(pack).map_err(file_error)?;
+        self.check_file(File::open(pack).map_err(file_error)?).await?;
+        fs::remove_file(pack).map_err(file_error)
+    }
+
+    /// The same for a pack that starts at the position of an open file.
+    pub(crate) async fn check_file(&self, file: File) -> ApiResult<()> {
         let seconds = file.metadata().map_err(file_error)?.len() / PACK_CHECK_BYTES_PER_SECOND;
-        let room = room(pack).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
+        let room = room(self.folder.path()).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
         let call =
             self.git.call(["index-pack", "--stdin", "--fix-thin", STRICT]).for_new_pack(room);
         let call = call.input_file(file).within(PACK_CHECK_TIME + Duration::from_secs(seconds));
-        call.bytes().await.map_err(|error| match error.code {
+        call.bytes().await.map(drop).map_err(|error| match error.code {
             ErrorCode::InternalError => invalid(error.message),
             _ => error,
-        })?;
-        fs::remove_file(pack).map_err(file_error)
+        })
     }
 
     /// Stores the pack that was checked, as git has completed it: with the bases of all its deltas. Whether git

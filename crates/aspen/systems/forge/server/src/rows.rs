@@ -4,13 +4,15 @@
 use aspen_api::kv::{BatchRead, Consistency};
 use aspen_api::{KeyValueStore, Revision, Scope, record};
 use aspen_auth::{TokenId, revocation_key};
-use aspen_forge::{Branch, NEWS, Oid, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary};
+use aspen_forge::{
+    Branch, Holder, NEWS, Oid, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary,
+};
 use aspen_part::AnyStore;
 use aspen_table::{AnyTable, Column, Hex, PartRole, Row, RowKey, Scan, Table};
 use net_blobs::{BlobHash, Part};
 
 use crate::edit::retry;
-use crate::limits::REMEMBERED_EDITS;
+use crate::limits::{MAX_REF_HOPS, REMEMBERED_EDITS};
 use crate::person::Actor;
 use crate::{ApiResult, EVENTS};
 
@@ -65,6 +67,12 @@ pub(crate) const REFS: Table<(RepoId, String), RefRow> =
             Column::text("object", |_, row| row.oid.to_string()),
             Column::text("pusher", |_, row| row.pusher.name.to_string()),
         ]);
+/// The clusters that a repository was imported from, each by its name as a pusher.
+pub(crate) const SOURCES: Table<(RepoId, Holder), SourceRow> =
+    Table::new("repo_sources", "forge:source/{}/{}").part_of(KIND, PartRole::Contents);
+/// The refs of these clusters.
+pub(crate) const SOURCE_REFS: Table<(RepoId, Holder, String), SourceRefRow> =
+    Table::new("source_refs", "forge:source-ref/{}/{}/{}").part_of(KIND, PartRole::Contents);
 /// By the number of the review and the id of the change.
 pub(crate) const CHANGES: Table<(RepoId, Hex, String), SignedChange> =
     Table::new("review_changes", "forge:change/{}/{}/{}").part_of(KIND, PartRole::Contents);
@@ -86,6 +94,8 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &PACKS,
     &LFS_OBJECTS,
     &REFS,
+    &SOURCES,
+    &SOURCE_REFS,
     &CHANGES,
     &ISSUES,
     &PATCHES,
@@ -139,6 +149,25 @@ record! {
         pub pusher: Actor,
     }
 
+    /// The last import from a cluster.
+    #[derive(Default)]
+    pub struct SourceRow {
+        /// The version of the repository after it.
+        pub version: u64,
+        /// The default branch, if this cluster chose it.
+        pub default_branch: Option<Branch>,
+    }
+
+    /// A ref of another cluster, as the last import saw it.
+    pub struct SourceRefRow {
+        /// Its object, which this repository has too.
+        pub oid: Oid,
+        /// False while it conflicts with the local ref.
+        pub is_merged: bool,
+        /// The copies that the last value taken from this cluster passed through, by the ids of their content.
+        pub route: Vec<RepoId> [MAX_REF_HOPS],
+    }
+
     /// The open patch of a branch.
     pub struct OpenRow {
         /// The patch.
@@ -169,6 +198,8 @@ pub(crate) async fn clear(store: &AnyStore, id: RepoId) -> ApiResult<()> {
     PACKS.scan().under(&id).clear(store).await?;
     LFS_OBJECTS.scan().under(&id).clear(store).await?;
     REFS.scan().under(&id).clear(store).await?;
+    SOURCES.scan().under(&id).clear(store).await?;
+    SOURCE_REFS.scan().under(&id).clear(store).await?;
     CHANGES.scan().under(&id).clear(store).await?;
     ISSUES.scan().under(&id).clear(store).await?;
     PATCHES.scan().under(&id).clear(store).await?;

@@ -15,6 +15,8 @@ use crate::limits::{
 use crate::{BadSignature, Signature};
 
 /// A plugin's `plugin.json`. Every field but `name` and `handles` may be absent.
+///
+/// Signatures cover this JSON. So a field that is added later is left out while it has its default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// 1 to 128 letters, digits, `_` and `-`; unique in the cluster.
@@ -32,6 +34,9 @@ pub struct Manifest {
     /// `__plugin:NAME:`.
     #[serde(default)]
     pub kv_prefixes: Vec<String>,
+    /// The beginnings of the names of the documents that it may use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doc_prefixes: Vec<String>,
     /// What the plugin may do.
     #[serde(default)]
     pub permissions: Permissions,
@@ -90,7 +95,7 @@ macro_rules! permissions {
             /// The names of all permissions.
             pub const NAMES: &'static [&'static str] = &[$(stringify!($name)),*];
 
-            /// All permissions, for tests.
+            /// All permissions.
             pub fn all() -> Self {
                 Self { $($name: true),* }
             }
@@ -140,6 +145,18 @@ permissions! {
     timers,
     /// Hear of events: the keys and small values of everyone.
     hooks,
+    /// Read and list documents under its prefixes, with their history.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    doc_read,
+    /// Create and change these documents.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    doc_write,
+    /// Delete these documents with their history.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    doc_delete,
+    /// Know the followed clusters, and which of them wrote a key that it may read.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    federation_info,
 }
 
 /// A manifest and what its installation has added, as nodes keep it under `plugins/handlers/NAME`.
@@ -170,6 +187,9 @@ pub struct Rights {
     pub permissions: Permissions,
     /// The beginnings of its keys.
     pub kv_prefixes: BTreeSet<String>,
+    /// The beginnings of the names of its documents.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub doc_prefixes: BTreeSet<String>,
 }
 
 fn first_version() -> String {
@@ -204,7 +224,9 @@ impl Manifest {
     pub fn parse(json: &str) -> Result<(Self, Vec<String>), serde_json::Error> {
         let manifest: Self = serde_json::from_str(json)?;
         let written: serde_json::Value = serde_json::from_str(json)?;
-        let known = serde_json::to_value(&manifest)?;
+        // With these values, no field is left out.
+        let (permissions, doc_prefixes) = (Permissions::all(), vec![String::new()]);
+        let known = serde_json::to_value(Self { permissions, doc_prefixes, ..manifest.clone() })?;
         Ok((manifest, unknown_fields("", &written, &known)))
     }
 
@@ -219,7 +241,8 @@ impl Manifest {
     /// What the plugin asks for.
     pub fn rights(&self) -> Rights {
         let kv_prefixes = self.prefixes().into_iter().collect();
-        Rights { permissions: self.permissions, kv_prefixes }
+        let doc_prefixes = self.doc_prefixes.iter().cloned().collect();
+        Rights { permissions: self.permissions, kv_prefixes, doc_prefixes }
     }
 
     /// The declared prefixes that belong to services of the cluster. Only plugins of trusted authors may have
@@ -265,9 +288,27 @@ impl Manifest {
             let is_right = prefix.ends_with([':', '/']) && prefix.parse::<Prefix>().is_ok();
             check(is_right, format!("kv_prefixes: {prefix:?} must end with : or /"));
         }
+        self.check_documents(&mut check);
         self.check_limits(&mut check);
         self.check_lists(&mut check);
         found
+    }
+
+    fn check_documents(&self, check: &mut impl FnMut(bool, String)) {
+        for prefix in &self.doc_prefixes {
+            let is_right = aspen_documents::check_name(prefix).is_ok();
+            check(
+                is_right,
+                format!(
+                    "doc_prefixes: {prefix:?} must have 1 to 256 letters, digits and / . _ - @"
+                ),
+            );
+        }
+        let Permissions { doc_read, doc_write, doc_delete, .. } = self.permissions;
+        check(
+            !(self.doc_prefixes.is_empty() && (doc_read || doc_write || doc_delete)),
+            "doc_prefixes: permissions for documents need a prefix, such as \"notes/\"".into(),
+        );
     }
 
     fn check_limits(&self, check: &mut impl FnMut(bool, String)) {
@@ -285,6 +326,7 @@ impl Manifest {
     fn check_lists(&self, check: &mut impl FnMut(bool, String)) {
         for (name, len) in [
             ("kv_prefixes", self.kv_prefixes.len()),
+            ("doc_prefixes", self.doc_prefixes.len()),
             ("tags", self.tags.len()),
             ("dependencies", self.dependencies.len()),
         ] {
@@ -334,16 +376,23 @@ impl Rights {
     /// These rights and others together.
     pub fn with(&self, others: &Self) -> Self {
         let kv_prefixes = self.kv_prefixes.union(&others.kv_prefixes).cloned().collect();
-        Self { permissions: self.permissions.or(&others.permissions), kv_prefixes }
+        let doc_prefixes = self.doc_prefixes.union(&others.doc_prefixes).cloned().collect();
+        Self { permissions: self.permissions.or(&others.permissions), kv_prefixes, doc_prefixes }
     }
 
     /// What `asked` has beyond these rights, as text for people.
     pub fn missing(&self, asked: &Self) -> Vec<String> {
         let own = self.permissions.names();
         let permissions = asked.permissions.names().into_iter().filter(|name| !own.contains(name));
-        let is_new = |prefix: &&String| !self.kv_prefixes.iter().any(|own| prefix.starts_with(own));
-        let prefixes = asked.kv_prefixes.iter().filter(is_new);
-        permissions.map(str::to_owned).chain(prefixes.map(|p| format!("keys under {p}"))).collect()
+        let mut missing: Vec<_> = permissions.map(str::to_owned).collect();
+        for (things, own, asked) in [
+            ("keys", &self.kv_prefixes, &asked.kv_prefixes),
+            ("documents", &self.doc_prefixes, &asked.doc_prefixes),
+        ] {
+            let new = asked.iter().filter(|prefix| !own.iter().any(|own| prefix.starts_with(own)));
+            missing.extend(new.map(|prefix| format!("{things} under {prefix}")));
+        }
+        missing
     }
 }
 
@@ -412,6 +461,7 @@ mod tests {
         let rights = |permissions, prefixes: &[&str]| Rights {
             permissions,
             kv_prefixes: prefixes.iter().map(|text| text.to_string()).collect(),
+            doc_prefixes: BTreeSet::new(),
         };
         let read = Permissions { kv_read: true, ..Permissions::default() };
         let own = rights(read, &["a:"]);
@@ -419,6 +469,23 @@ mod tests {
         let more = rights(Permissions { kv_write: true, ..read }, &["a:", "b:"]);
         assert_eq!(own.missing(&more), ["kv_write", "keys under b:"]);
         assert_eq!(own.with(&more).missing(&more), Vec::<String>::new());
+    }
+
+    #[test]
+    fn documents_are_more_rights_and_keep_older_signatures_valid() {
+        let json =
+            r#"{"name":"a","handles":["Ping"],"doc_prefixes":[],"permissions":{"doc_read":false}}"#;
+        let (old, unknown) = Manifest::parse(json).unwrap();
+        let signed = serde_json::to_string(&old).unwrap();
+        assert!(unknown.is_empty() && !signed.contains("doc_") && !signed.contains("federation"));
+        let mut new = old.clone();
+        new.permissions.doc_read = true;
+        for (prefixes, problems) in [(vec![], 1), (vec![""], 1), (vec!["notes/"], 0)] {
+            new.doc_prefixes = prefixes.into_iter().map(String::from).collect();
+            assert_eq!(new.problems().len(), problems);
+        }
+        assert_eq!(old.rights().missing(&new.rights()), ["doc_read", "documents under notes/"]);
+        assert_eq!(old.rights().with(&new.rights()), new.rights());
     }
 
     #[test]

@@ -19,6 +19,8 @@ files! {
     "functions.rs",
     "guest.rs",
     "host.rs",
+    "host/documents.rs",
+    "host/federation.rs",
     "host/full.rs",
     "host/kv.rs",
     "lib.rs",

@@ -116,6 +116,14 @@ functions! {
     blob_has(hash hash_len) "blob_read";
     blob_get(hash hash_len) "blob_read";
     blob_put(data data_len) "blob_write";
+    doc_create(name name_len, json json_len) "doc_write";
+    doc_get(name name_len, path path_len) "doc_read";
+    doc_change(name name_len, path path_len, json json_len) "doc_write";
+    doc_list(prefix prefix_len, cursor cursor_len) "doc_read";
+    doc_history(name name_len, cursor cursor_len) "doc_read";
+    doc_delete(name name_len) "doc_delete";
+    federation_key_origin(key key_len) "federation_info";
+    federation_sources() "federation_info";
     node_id() "";
     is_leader() "cluster_info";
     leader_id() "cluster_info";

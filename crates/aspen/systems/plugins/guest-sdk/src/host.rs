@@ -4,13 +4,20 @@
 //! plugin's manifest lacks it or the administrator has not granted it. Keys must begin with one of the plugin's
 //! prefixes, otherwise the error is `KV_PREFIX_DENIED`.
 
+mod documents;
+mod federation;
 mod full;
 mod kv;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::{HostError, functions};
 
+pub use documents::{
+    DocChange, DocInfo, DocPage, doc_change, doc_create, doc_delete, doc_get, doc_history, doc_list,
+};
+pub use federation::{FederationSource, federation_key_origin, federation_sources};
 pub use full::{
     Consistency, KvBatchReadResult, KvChangeResult, KvCondition, KvItem, KvOperation, KvReadResult,
     KvScanEntry, KvScanResult, KvWriteResult, kv_batch_read_full, kv_batch_write_full, kv_cad_full,
@@ -50,6 +57,10 @@ fn number(reply: functions::Reply) -> Result<u64, HostError> {
 fn text(reply: functions::Reply) -> Result<String, HostError> {
     let bytes = String::from_utf8(reply.value()?);
     bytes.map_err(|_| HostError::new("ABI_MISMATCH", "expected text"))
+}
+
+fn json<T: DeserializeOwned>(reply: functions::Reply) -> Result<T, HostError> {
+    Ok(serde_json::from_slice(&reply.value()?)?)
 }
 
 /// The clock of the node, in Unix milliseconds.
@@ -174,7 +185,7 @@ pub fn get_host_api_version() -> Result<String, HostError> {
 
 /// The functions that this node offers.
 pub fn get_host_capabilities() -> Result<Vec<String>, HostError> {
-    Ok(serde_json::from_slice(&functions::host_capabilities().value()?)?)
+    json(functions::host_capabilities())
 }
 
 /// Whether this node offers a function.

@@ -131,6 +131,16 @@ impl State {
                 let text = format!("the host of tests has no keys and no randomness: {function}");
                 denied("CAPABILITY_UNAVAILABLE", text)
             }
+            // The host of tests follows no cluster, so all keys are local.
+            "federation_sources" => Reply::Found("[]".into()),
+            "federation_key_origin" => {
+                let found = self.call("kv_get", arguments).value();
+                found.map_or_else(Reply::Error, |_| Reply::Found("null".into()))
+            }
+            _ if function.starts_with("doc_") => {
+                let text = format!("the host of tests has no documents: {function}");
+                denied("CAPABILITY_UNAVAILABLE", text)
+            }
             _ => self.store.call(&self.rights, function, arguments),
         }
     }

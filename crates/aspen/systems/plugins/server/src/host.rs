@@ -3,6 +3,8 @@
 //! Invariants: permission, prefix and size are checked before anything happens; errors are replies, never
 //! traps; timers and subscriptions take effect once the call has ended well.
 
+mod documents;
+mod federation;
 mod full;
 mod kv;
 
@@ -12,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::team::{self, TeamName};
-use aspen_api::{ApiError, LeaseId};
+use aspen_api::{ApiError, LeaseId, Request};
 use aspen_plugin_api::Rights;
 use aspen_wasm_guest_sdk::host::TimerConfig;
 use aspen_wasm_guest_sdk::{FUNCTIONS, PLUGIN_API_VERSION, check_pattern};
@@ -22,6 +24,7 @@ use net_crypto::{SIGNATURE_BYTES, verify};
 use net_types::{EntityId, lock};
 use net_wasm::{Host, Level, Reply};
 use rand_core::{OsRng, RngCore};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -96,16 +99,23 @@ fn number(number: u64) -> Reply {
     Reply::Found(Bytes::copy_from_slice(&number.to_le_bytes()))
 }
 
+fn answer(result: &impl Serialize) -> Result<Reply, Reply> {
+    let json = serde_json::to_vec(result);
+    json.map(|json| Reply::Found(json.into()))
+        .map_err(|error| fault("INTERNAL_ERROR", error.to_string()))
+}
+
 fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Reply> {
     crate::json::read(bytes).map_err(|error| fault("INVALID_REQUEST", error))
 }
 
 fn text(bytes: &Bytes) -> Result<String, Reply> {
-    if bytes.len() > MAX_PLUGIN_TEXT_BYTES {
-        let text = format!(
-            "the text has {} bytes; at most {MAX_PLUGIN_TEXT_BYTES} are possible",
-            bytes.len()
-        );
+    text_within(bytes, MAX_PLUGIN_TEXT_BYTES)
+}
+
+fn text_within(bytes: &Bytes, limit: usize) -> Result<String, Reply> {
+    if bytes.len() > limit {
+        let text = format!("the text has {} bytes; at most {limit} are possible", bytes.len());
         return Err(fault("TOO_LARGE", text));
     }
     let text = String::from_utf8(bytes.to_vec());
@@ -204,6 +214,11 @@ impl InstanceHost {
         }
     }
 
+    /// Sends a request to another system, with all rights. Check the plugin's rights first.
+    fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, Reply> {
+        self.wait(self.context.site.node.others.ask(request))
+    }
+
     fn carry_out(&self, function: &str, arguments: &[Bytes]) -> Result<Reply, Reply> {
         let node = &self.context.site.node;
         let member = &node.member;
@@ -264,6 +279,11 @@ impl InstanceHost {
                 }
                 asked.push(registration);
                 done()
+            }
+            ("federation_key_origin", [key]) => self.key_origin(key)?,
+            ("federation_sources", _) => self.sources()?,
+            (_, [name, rest @ ..]) if function.starts_with("doc_") => {
+                self.about_documents(function, name, rest)?
             }
             _ => self.about_keys(function, arguments)?,
         })

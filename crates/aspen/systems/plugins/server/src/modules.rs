@@ -63,10 +63,7 @@ pub(crate) async fn load(
 ) -> Result<Running, CallError> {
     let bytes = fetch(site, &plugin).await?;
     let asked = plugin.installed.manifest.rights();
-    let rights = Rights {
-        permissions: asked.permissions.and(&plugin.grant.permissions),
-        kv_prefixes: asked.kv_prefixes,
-    };
+    let rights = Rights { permissions: asked.permissions.and(&plugin.grant.permissions), ..asked };
     if let [first, ..] =
         &plugin.grant.missing(&Rights { permissions: rights.permissions, ..rights.clone() })[..]
     {

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, family};
+use aspen_api::service::{BoxFuture, Caller, Family, Origin, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, family};
+use aspen_federation::ForwardCall;
 use aspen_plugin_api::requests::{
     CallPlugin, GetPluginStates, PluginLog, PluginReply, PluginStates, ReadPluginLog,
 };
@@ -14,6 +15,7 @@ use net_types::lock;
 use prometheus::core::Collector;
 
 use crate::admin;
+use crate::catalog::INSTALLED;
 use crate::plugins::{Plugins, ask, check_lease};
 use crate::running::Task;
 
@@ -34,6 +36,26 @@ fn missing(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, text)
 }
 
+/// Sends the call of a plugin that this cluster lacks to another cluster.
+async fn forward(
+    plugins: &Plugins,
+    caller: &Caller,
+    call: CallPlugin,
+) -> Result<PluginReply, ApiError> {
+    let (site, name) = (&plugins.site, call.plugin.to_string());
+    // Calls from other clusters come from the process, so none travels twice. A lease has no meaning elsewhere.
+    let may_leave = caller.origin != Origin::Process && call.call.lease().is_none();
+    let row = INSTALLED.key(&name).ok().filter(|_| may_leave).ok_or_else(|| missing(&name))?;
+    // The read is linearizable: this node may not have seen the installation yet.
+    if site.own_store.get(row).await?.item.is_some() {
+        return Err(missing(&name));
+    }
+    site.node.others.ask(&ForwardCall { call }).await.map_err(|error| match error.code {
+        ErrorCode::NotFound | ErrorCode::Unsupported => missing(&name),
+        _ => error,
+    })
+}
+
 async fn call(
     plugins: Arc<Plugins>,
     caller: Caller,
@@ -41,7 +63,7 @@ async fn call(
 ) -> Result<PluginReply, ApiError> {
     check_lease(&request.call, caller.reach.as_ref())?;
     let name = request.plugin.to_string();
-    let slot = plugins.slot(&name).ok_or_else(|| missing(&name))?;
+    let Some(slot) = plugins.slot(&name) else { return forward(&plugins, &caller, request).await };
     let answer = match ask(&name, &slot, request.call).await? {
         Ok(answer) => String::from_utf8(answer.into()).map_err(|_| {
             ApiError::new(ErrorCode::InternalError, "the answer of the plugin is no text")

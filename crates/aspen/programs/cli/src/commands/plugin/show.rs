@@ -219,6 +219,7 @@ fn described(plugin: &Listed, signer: Option<(String, Option<String>)>) -> Vec<S
         ("handles", manifest.handles.join(", ")),
         ("priority", manifest.priority.to_string()),
         ("keys under", manifest.prefixes().join(", ")),
+        ("documents under", manifest.doc_prefixes.join(", ")),
         ("permissions", manifest.permissions.names().join(", ")),
         ("tags", manifest.tags.join(", ")),
         ("needs", needs.collect::<Vec<_>>().join(", ")),

@@ -6,7 +6,7 @@ use aspen_api::limits::MAX_ERROR_MESSAGE_BYTES;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_plugin_api::limits::MAX_PLUGIN_HANDLES;
 use aspen_plugin_api::requests::Line;
-use aspen_plugin_api::{InstalledManifest, Manifest, Permissions, Rights, default_prefix, resolve};
+use aspen_plugin_api::{InstalledManifest, Manifest, Rights, default_prefix, resolve};
 
 use crate::catalog::{Catalog, Plugin};
 
@@ -113,7 +113,7 @@ pub(super) fn asked(present: &Plugin, version: &InstalledManifest) -> Vec<String
     };
     // The usual prefix is the plugin's own in any case.
     let own = BTreeSet::from([default_prefix(&version.manifest.name)]);
-    let own = Rights { permissions: Permissions::default(), kv_prefixes: own };
+    let own = Rights { kv_prefixes: own, ..Rights::default() };
     let mut asked = present.grant.with(&own).missing(&version.manifest.rights());
     // A grant to one author does not cover everyone who sends a plugin of this name.
     if let Some(old) = author(&present.installed)

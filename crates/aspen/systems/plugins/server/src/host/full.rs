@@ -10,10 +10,9 @@ use aspen_wasm_guest_sdk::host::{
     KvScanEntry, KvScanResult, KvWriteResult,
 };
 use net_wasm::Reply;
-use serde::Serialize;
 
 use super::kv::{data, sized};
-use super::{InstanceHost, fault};
+use super::{InstanceHost, answer, fault};
 use crate::limits::MAX_PLUGIN_BATCH;
 
 fn item(item: &Item) -> KvItem {
@@ -24,12 +23,6 @@ fn item(item: &Item) -> KvItem {
         mod_revision: item.mod_revision.0,
         expires_at_ms: item.expires_at_ms.map(|time| time.0),
     }
-}
-
-fn answer(result: &impl Serialize) -> Result<Reply, Reply> {
-    let json = serde_json::to_vec(result);
-    json.map(|json| Reply::Found(json.into()))
-        .map_err(|error| fault("INTERNAL_ERROR", error.to_string()))
 }
 
 fn freshness(consistency: Consistency) -> Freshness {

@@ -15,7 +15,7 @@ use crate::limits::MAX_PLUGIN_REGISTRATIONS;
 use crate::running::blocking;
 
 async fn host(permissions: Permissions) -> Arc<InstanceHost> {
-    let plugin = plugin(r#","kv_prefixes":["app:"]"#);
+    let plugin = plugin(r#","kv_prefixes":["app:"],"doc_prefixes":["notes/"]"#);
     Arc::new(InstanceHost::new(context(&plugin, permissions).await))
 }
 
@@ -63,6 +63,7 @@ async fn keys_of_others_are_out_of_reach_on_every_way() {
     let other = json!({ "key": "other", "value": "1" });
     for (function, arguments) in [
         ("kv_get", vec![&b"other"[..]]),
+        ("federation_key_origin", vec![b"other"]),
         ("kv_put", vec![b"other", b"1"]),
         ("kv_delete", vec![b"app"]),
         ("kv_scan", vec![b"", &[0; 4]]),
@@ -93,6 +94,19 @@ async fn keys_of_others_are_out_of_reach_on_every_way() {
         assert_eq!(code(&reply), "KV_PREFIX_DENIED", "{function} {arguments:?}");
     }
     assert_eq!(call(&host, "kv_get", &[b"app:a"]).await, Reply::NotFound, "no change of the batch");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn documents_and_origins_of_others_are_out_of_reach() {
+    let host = host(Permissions { kv_read: false, ..Permissions::all() }).await;
+    for function in FUNCTIONS.iter().filter(|function| function.name.starts_with("doc_")) {
+        for name in ["", "notes", "other/notes/a", "app:a"] {
+            let arguments = [name.as_bytes(), b"", b""];
+            let reply = call(&host, function.name, &arguments[..function.arguments]).await;
+            assert_eq!(code(&reply), "DOC_PREFIX_DENIED", "{function:?} {name}");
+        }
+    }
+    assert_eq!(code(&call(&host, "federation_key_origin", &[b"app:a"]).await), "PERMISSION_DENIED");
 }
 
 #[tokio::test(flavor = "multi_thread")]

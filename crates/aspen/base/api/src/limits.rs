@@ -12,6 +12,8 @@ pub const MAX_SERVICE_KEY_BYTES: usize = 1_280;
 pub const MAX_VALUE_BYTES: usize = 1_536 << 10;
 /// Keys of a batch read, and operations or comparisons of one transaction branch: 5 ms of work.
 pub const MAX_BATCH_OPERATIONS: usize = 1_000;
+/// The same for a transaction that repeats a transaction of another cluster, and notes the origin of each key.
+pub const MAX_IMPORT_OPERATIONS: usize = 2 * (MAX_BATCH_OPERATIONS + MAX_DELETED_KEYS) + 8;
 /// Keys that the range deletions of one transaction remove together: 5 ms of work.
 pub const MAX_DELETED_KEYS: usize = 1_000;
 /// Bytes of values that one transaction replaces or deletes. They go to the history through the memory of
@@ -26,7 +28,7 @@ pub const MAX_SCAN_LIMIT: u32 = 10_000;
 /// Changes in one answer: a page, plus the changes of one more entry. A step may end a value and set another,
 /// or delete a range.
 pub const MAX_CHANGES: usize = MAX_SCAN_LIMIT as usize
-    + 2 * MAX_BATCH_OPERATIONS
+    + 2 * MAX_IMPORT_OPERATIONS
     + MAX_DELETED_KEYS
     + EXPIRED_PER_ENTRY
     + ENDED_PER_ENTRY;

@@ -64,6 +64,10 @@ pub mod family {
     pub const BACKUP: u16 = 750;
     /// Indexes for SQL.
     pub const SQL: u16 = 760;
+    /// Documents.
+    pub const DOCUMENT: u16 = 770;
+    /// Sharing with other clusters.
+    pub const FEDERATION: u16 = 780;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -98,6 +102,8 @@ pub mod family {
             FORGE => "the forge",
             CI => "the pipeline service",
             BACKUP => "the backup service",
+            DOCUMENT => "the document service",
+            FEDERATION => "the federation service",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

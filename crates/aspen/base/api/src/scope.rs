@@ -53,6 +53,8 @@ numbers! {
         Call = 11 as "call",
         /// Channels, to subscribe to them, also in a queue group.
         Consume = 12 as "consume",
+        /// Documents.
+        Documents = 13 as "doc",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -136,6 +138,7 @@ impl Scope {
             | Self::Consume
             | Self::Serve
             | Self::Call => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
+            Self::Documents => Rules::USUAL,
             Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
             Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
             Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },

@@ -1,18 +1,19 @@
 //! HTTP APIs and pages of systems, which share one port.
 //!
 //! Invariants: a request reaches a handler only if its caller may use the page ([`Access`]); web pages of other
-//! sites reach none.
+//! sites reach none, unless they show a valid token ([`Web::token_in_url`]).
 
 use core::panic::Location;
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 
 use aspen_api::cluster::GetLeader;
 use aspen_api::service::{Origin, Services};
 use aspen_api::{ApiError, ErrorCode};
 use aspen_part::TokenCheck;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
-use axum::http::header::HOST;
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::uri::{Authority, Scheme};
 use axum::middleware::{Next, from_fn};
@@ -21,7 +22,7 @@ use axum::{Extension, Router};
 use net_door::{Client, Door, Listener, Stop, serve_http};
 use thiserror::Error;
 
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, CredentialsError};
 use crate::limits::MAX_WEB_BODY_BYTES;
 use crate::refusal::Refusal;
 
@@ -41,6 +42,8 @@ pub struct Web {
     path: &'static str,
     routes: Router<Services>,
     access: Access,
+    /// Checks tokens in the URL, if the page takes them.
+    url_tokens: Option<TokenCheck>,
     /// Where the program makes the value, for errors.
     made_at: &'static Location<'static>,
 }
@@ -113,13 +116,26 @@ impl Web {
     /// Routes below a path, such as `/notes`. The page at `/` gets all requests that no other page takes.
     #[track_caller]
     pub fn new(path: &'static str, routes: Router<Services>) -> Self {
-        Self { path, routes, access: Access::Callers, made_at: Location::caller() }
+        Self {
+            path,
+            routes,
+            access: Access::Callers,
+            url_tokens: None,
+            made_at: Location::caller(),
+        }
     }
 
     /// Lets others use the page too.
     #[must_use]
     pub fn open_to(self, access: Access) -> Self {
         Self { access, ..self }
+    }
+
+    /// Also takes the caller's token from `?token=`, since a browser cannot set headers of a WebSocket. With a
+    /// valid token there, pages of other sites may call too: no browser adds it by itself.
+    #[must_use]
+    pub fn token_in_url(self, check: TokenCheck) -> Self {
+        Self { url_tokens: Some(check), ..self }
     }
 
     /// The routes with all that stands before their handlers.
@@ -178,14 +194,41 @@ async fn recognize(check_token: Option<TokenCheck>, request: Request, next: Next
     }
 }
 
+/// The paths of the pages that take tokens in their URLs.
+type UrlTokens = Arc<[(&'static str, TokenCheck)]>;
+
+/// Moves a token from the URL into the usual header. It is checked even if callers need none, because it lifts
+/// the guard against other sites.
+async fn take_url_token(
+    pages: UrlTokens,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
+    let uri = request.uri().clone();
+    let Some((_, check)) = pages.iter().find(|(path, _)| *path == uri.path()) else {
+        return Ok(next.run(request).await);
+    };
+    let pairs = uri.query().unwrap_or_default().split('&');
+    for token in pairs.filter_map(|pair| pair.strip_prefix("token=")) {
+        let header = format!("Bearer {token}").parse().map_err(|_| CredentialsError::Scheme)?;
+        request.headers_mut().append(AUTHORIZATION, header);
+        let shown = Credentials::of(request.headers())?.token().cloned();
+        check(Origin::Door(HttpDoor::NAME), shown.ok_or(CredentialsError::Scheme)?).await?;
+        request.headers_mut().remove(ORIGIN);
+    }
+    Ok(next.run(request).await)
+}
+
 /// The HTTP port of a node, with the pages of all systems.
-pub struct HttpDoor(Router);
+pub struct HttpDoor(Router, UrlTokens);
 
 impl HttpDoor {
     /// A door with these pages.
     pub fn new(pages: Vec<Web>, services: &WebServices) -> Result<Self, WebError> {
         let mut all = Router::new();
         let mut known: Vec<(&str, &Location<'_>)> = Vec::new();
+        let url_tokens =
+            pages.iter().filter_map(|page| Some((page.path, page.url_tokens.clone()?))).collect();
         for page in pages {
             let (path, second) = (page.path, page.made_at);
             if !is_path(path) {
@@ -203,7 +246,7 @@ impl HttpDoor {
         }
         let check_token = services.check_token.clone();
         let recognize = from_fn(move |request, next| recognize(check_token.clone(), request, next));
-        Ok(Self(all.layer(DefaultBodyLimit::max(MAX_WEB_BODY_BYTES)).layer(recognize)))
+        Ok(Self(all.layer(DefaultBodyLimit::max(MAX_WEB_BODY_BYTES)).layer(recognize), url_tokens))
     }
 }
 
@@ -222,7 +265,9 @@ impl Door for HttpDoor {
     async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
         let scheme = if listener.is_encrypted() { Scheme::HTTPS } else { Scheme::HTTP };
         let routes = listener.hosts().clone().guard(self.0).layer(Extension(scheme));
-        serve_http(listener, routes, stop).await;
+        let pages = self.1;
+        let url_tokens = from_fn(move |request, next| take_url_token(pages.clone(), request, next));
+        serve_http(listener, routes.layer(url_tokens), stop).await;
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ mod era;
 mod part;
 mod passes;
 mod reference;
+mod shareable;
 mod site;
 pub mod testing;
 
@@ -20,4 +21,5 @@ pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_room};
 pub use reference::Reference;
+pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};

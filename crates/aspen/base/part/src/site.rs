@@ -18,7 +18,7 @@ use net_redex::Logs;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 
-use crate::Tables;
+use crate::{Shareables, Tables};
 
 /// Signs a statement with the node's key, under a domain.
 pub type Signer = Arc<dyn Fn(&'static [u8], &[u8]) -> [u8; 64] + Send + Sync>;
@@ -93,6 +93,8 @@ pub struct Site {
     pub ports: Ports,
     /// The tables of all parts.
     pub tables: Tables,
+    /// The kinds of things that other clusters can follow.
+    pub shareables: Shareables,
     /// The services of all systems. They answer once the node has started.
     pub others: Others,
     /// The node in the mesh.

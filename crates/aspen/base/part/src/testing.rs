@@ -84,6 +84,7 @@ pub async fn site(
             tokens: TokenPolicy::Ignored,
         },
         tables: Tables::default(),
+        shareables: crate::Shareables::default(),
         others: Others::default(),
         mesh,
         folder: folder.as_ref().to_owned(),

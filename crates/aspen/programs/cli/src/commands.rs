@@ -9,8 +9,10 @@ pub(crate) mod completions;
 pub(crate) mod context;
 mod counter;
 mod dns;
+mod doc;
 mod election;
 pub(crate) mod forge;
+mod federation;
 mod guarded;
 mod held;
 mod hook;
@@ -201,9 +203,14 @@ pub(crate) enum OfCluster {
     /// Read jobs, repositories, objects and more as tables.
     #[command(subcommand)]
     Table(table::TableCommand),
+    /// Edit JSON documents together, also offline (Automerge).
+    #[command(subcommand)]
+    Doc(doc::DocCommand),
     /// Let SQL find keys by their values without a scan.
     #[command(subcommand)]
     Index(index::IndexCommand),
+    /// Share keys, repositories and documents with other clusters, and follow theirs.
+    Federation(federation::FederationArguments),
     /// Back up all data, and bring it back.
     Backup(backup::BackupArguments),
     /// Inspect and change the cluster.
@@ -265,6 +272,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Ci(_)
         | OfCluster::Service(_)
         | OfCluster::Dns(_)
+        | OfCluster::Doc(_)
         | OfCluster::Proxy(_)
         | OfCluster::S3(_)
         | OfCluster::Secret(_)
@@ -275,6 +283,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Mesh(_)
         | OfCluster::Table(_)
         | OfCluster::Index(_)
+        | OfCluster::Federation(_)
         | OfCluster::Top(_)
         | OfCluster::User(_)
         | OfCluster::Login(_)
@@ -324,6 +333,8 @@ pub(crate) async fn run(
         OfCluster::Cluster(command) => cluster::run(client, command).await,
         OfCluster::Backup(arguments) => Box::pin(arguments.run(Some(client))).await,
         OfCluster::Table(command) => table::run(client, command).await,
+        OfCluster::Federation(arguments) => Box::pin(federation::run(client, arguments)).await,
+        OfCluster::Doc(command) => Box::pin(doc::run(client, command)).await,
         OfCluster::Index(command) => index::run(client, command).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
         OfCluster::Token(command) => token::run(client, command).await,

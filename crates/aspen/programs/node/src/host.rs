@@ -18,7 +18,7 @@ use crate::{counter, health, maintenance};
 
 /// The services of the mesh that answer guests. Each of them asks for a token, or for a pass that a token has
 /// given.
-pub(crate) const GUEST_SERVICES: &[&str] = &[
+const GUEST_SERVICES: &[&str] = &[
     "aspen",
     "net.activity",
     "net.blobs",
@@ -30,6 +30,11 @@ pub(crate) const GUEST_SERVICES: &[&str] = &[
     "net.query",
     "net.storage",
 ];
+
+/// Unless the node requires tokens, its only guests are other clusters.
+pub(crate) fn guest_services(requires_tokens: bool) -> &'static [&'static str] {
+    if requires_tokens { GUEST_SERVICES } else { &[aspen_federation_server::SERVICE] }
+}
 
 /// The clients that were let in.
 #[derive(Clone, Default)]

@@ -320,7 +320,7 @@ fn bind(
     settings: &Settings,
 ) -> Result<MeshNode, RunError> {
     // Elsewhere a caller without a token may do everything.
-    let guest_services = if settings.tokens.is_required { host::GUEST_SERVICES } else { &[] };
+    let guest_services = host::guest_services(settings.tokens.is_required);
     let asked = settings.bind;
     let open = |addr| {
         let config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
@@ -424,6 +424,7 @@ fn site(
             tokens: settings.tokens.policy(),
         },
         tables: Tables::default(),
+        shareables: aspen_part::Shareables::default(),
         others: Others::default(),
         mesh: mesh.clone(),
         folder: settings.data_dir.clone(),
@@ -533,10 +534,11 @@ async fn start_node(
         StorageBackend::Inmemory => (Arc::new(MemoryDisk::new()), false),
     };
     let (asked, callers, guests) = (mesh.clone(), mesh.clone(), mesh.clone());
+    let answers_guests = settings.tokens.is_required;
     let config = ClusterConfig {
         mesh_secrets: Some(Arc::new(move || asked.secrets())),
         lacks_new_secret: Arc::new(move |caller| callers.lacks_new_secret(caller)),
-        is_guest: Arc::new(move |caller| guests.is_guest(caller)),
+        is_guest: Arc::new(move |caller| answers_guests && guests.is_guest(caller)),
         inviters: invited.map(|ticket| ticket.mesh.peers).unwrap_or_default(),
         timing: settings.timing,
         top_level: settings.top_level,

@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 20] = [
+const PROTECTED: [(&str, &str); 23] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
@@ -31,6 +31,11 @@ const PROTECTED: [(&str, &str); 20] = [
     // Where all data is sent, and whether a restored cluster works.
     ("_sys:backup/", "backup schedule"),
     ("_sys:era/", "cluster release"),
+    // What other clusters may read and write.
+    ("_sys:federation/", "federation"),
+    ("__aspen_origin:", "federation"),
+    // Nodes load these rows without the limits that a change must pass.
+    ("automerge:", "doc"),
     // A forged reply would tell a client that its change has happened.
     ("_sys:reply/", "help"),
     // These start commands on workers.

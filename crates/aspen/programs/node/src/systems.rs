@@ -44,8 +44,10 @@ systems! {
     aspen_etcd::part,
     aspen_vault::part,
     aspen_dns_server::part,
+    aspen_documents_server::part,
     aspen_backup::part,
     aspen_sql_server::part,
+    aspen_federation_server::part,
     #[cfg(test)]
     visits::part,
 }

@@ -41,6 +41,10 @@ impl<T: WriteTables> Applier<'_, T> {
         request: &Transact,
         reach: Option<&KeySet>,
     ) -> Result<Reply, Fault<T>> {
+        if request.is_too_long() {
+            let text = "a transaction has at most 1000 comparisons, and 1000 steps in each branch";
+            return Ok(Reply::Refused { error: ApiError::new(ErrorCode::TooLarge, text) });
+        }
         let failed_compare = match self.first_failed(&request.compares)? {
             Ok(failed) => failed,
             Err(error) => return Ok(Reply::Refused { error }),

@@ -13,6 +13,7 @@ use axum::response::IntoResponse;
 use axum::{BoxError, Router};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::header::{CONNECTION, HeaderValue};
+use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -37,18 +38,31 @@ const STREAM_BYTES: usize = 2 * MAX_HTTP_HEAD_BYTES;
 type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 type Handler = dyn Fn(Request<Incoming>) -> ResponseFuture + Send + Sync;
 
+/// The protocols of a door.
+enum Protocols {
+    /// HTTP/1.1, whose handlers may take a connection over. With upgrades, [`Builder`] would accept HTTP/2 too.
+    Upgradable(http1::Builder),
+    /// The door's own settings.
+    Custom(Box<Builder<TokioExecutor>>),
+}
+
 /// Serves routes over HTTP/1.1 until `stop` is requested, then finishes open requests and returns. Guard the
 /// routes against web pages of other sites: [`Hosts::guard`](crate::Hosts::guard).
+///
+/// An upgraded connection, such as a WebSocket, keeps its place and its limits, and ends when the door closes.
 pub async fn serve_http(listener: Listener, routes: Router, stop: Stop) {
     let service = TowerToHyperService::new(routes);
-    let answer = move |request| {
+    let handler = Arc::new(move |request| -> ResponseFuture {
         let answer = service.call(request);
-        async move {
+        Box::pin(async move {
             let Ok(response) = answer.await;
             response
-        }
-    };
-    serve_requests(listener, http_settings().http1_only(), answer, stop).await;
+        })
+    });
+    let mut settings = http1::Builder::new();
+    settings.timer(TokioTimer::new()).header_read_timeout(DOOR_IDLE_TIMEOUT);
+    settings.max_buf_size(MAX_HTTP_HEAD_BYTES);
+    serve_all(listener, Protocols::Upgradable(settings), handler, stop).await;
 }
 
 /// The usual settings of HTTP/1.1 and HTTP/2. A connection ends if the head of its next HTTP/1.1 request does
@@ -76,12 +90,12 @@ pub async fn serve_requests<F, B>(
         let answer = answer(request);
         Box::pin(async move { answer.await.map(Body::new) })
     });
-    serve_all(listener, settings, handler, stop).await;
+    serve_all(listener, Protocols::Custom(Box::new(settings)), handler, stop).await;
 }
 
 fn serve_all(
     mut listener: Listener,
-    settings: Builder<TokioExecutor>,
+    settings: Protocols,
     handler: Arc<Handler>,
     mut stop: Stop,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
@@ -105,7 +119,7 @@ fn serve_all(
 /// Serves a connection until its client or the door ends it.
 async fn serve(
     connection: Connection,
-    settings: Arc<Builder<TokioExecutor>>,
+    settings: Arc<Protocols>,
     handler: Arc<Handler>,
     mut stop: Stop,
 ) {
@@ -120,16 +134,28 @@ async fn serve(
     let service = service_fn(|request| {
         respond(request, &*handler, place.0.clone(), place.begin_request(), spent.clone())
     });
+    // The two kinds of connections share no trait.
+    macro_rules! drive {
+        ($connection:expr) => {{
+            let mut served = pin!($connection);
+            tokio::select! {
+                biased;
+                () = spent.notified() => {}
+                () = stop.requested() => {}
+                ended = served.as_mut() => return ended.map_err(|error| error.to_string()),
+            }
+            served.as_mut().graceful_shutdown();
+            served.await.map_err(|error| error.to_string())
+        }};
+    }
     let served = pin!(async {
-        let mut served = pin!(settings.serve_connection(TokioIo::new(stream), service));
-        tokio::select! {
-            biased;
-            () = spent.notified() => {}
-            () = stop.requested() => {}
-            ended = served.as_mut() => return ended,
+        let stream = TokioIo::new(stream);
+        match &*settings {
+            Protocols::Upgradable(http1) => {
+                drive!(http1.serve_connection(stream, service).with_upgrades())
+            }
+            Protocols::Custom(settings) => drive!(settings.serve_connection(stream, service)),
         }
-        served.as_mut().graceful_shutdown();
-        served.await
     });
     if let Some(Err(error)) = client.run(served).await {
         let (door, peer) = (client.door().name, client.peer());

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::{Item, KeyValue, Order};
 use crate::limits::{
-    MAX_BATCH_OPERATIONS, MAX_DELETED_KEYS, MAX_TRANSACTION_READ_KEYS, MAX_VALUE_BYTES,
+    MAX_BATCH_OPERATIONS, MAX_DELETED_KEYS, MAX_IMPORT_OPERATIONS, MAX_TRANSACTION_READ_KEYS,
+    MAX_VALUE_BYTES,
 };
 use crate::{Action, Key, KeyRange, Kind, LeaseId, Needs, Over, Revision, Right, family};
 use crate::{choice, numbers, record, request};
@@ -268,7 +269,7 @@ record! {
         /// The first comparison that did not hold; absent if all held, and so `then` ran.
         pub failed_compare: Option<u32>,
         /// One outcome for each step of the branch that ran.
-        pub outcomes: Vec<TransactionOutcome> [MAX_BATCH_OPERATIONS],
+        pub outcomes: Vec<TransactionOutcome> [MAX_IMPORT_OPERATIONS],
         /// The revision after the request.
         pub revision: Revision,
     }
@@ -279,9 +280,9 @@ request! {
     /// Steps that replace or delete more than 32 MiB of values refuse it as `TOO_LARGE`.
     pub struct Transact {
         /// The comparisons, at most 1,000; none means that they hold.
-        pub compares: Vec<Compare> [MAX_BATCH_OPERATIONS],
+        pub compares: Vec<Compare> [MAX_IMPORT_OPERATIONS],
         /// Steps if they hold, at most 1,000.
-        pub then: Vec<TransactionOperation> [MAX_BATCH_OPERATIONS],
+        pub then: Vec<TransactionOperation> [MAX_IMPORT_OPERATIONS],
         /// Steps if they do not, at most 1,000.
         pub otherwise: Vec<TransactionOperation> [MAX_BATCH_OPERATIONS],
     }
@@ -359,6 +360,14 @@ impl Compare {
 }
 
 impl Transact {
+    /// Whether it has more than 1,000 comparisons or steps without being an import from another cluster. An
+    /// import first writes a row of the federation, which clients cannot write.
+    pub fn is_too_long(&self) -> bool {
+        let is_import = matches!(self.then.first(), Some(TransactionOperation::Write { operation, .. })
+            if operation.key().as_bytes().starts_with(b"_sys:federation/"));
+        !is_import && self.compares.len().max(self.then.len()) > MAX_BATCH_OPERATIONS
+    }
+
     /// Makes changes, whatever the store holds.
     pub fn always(operations: impl IntoIterator<Item = impl Into<TransactionOperation>>) -> Self {
         let then = operations.into_iter().map(Into::into).collect();

@@ -266,6 +266,12 @@ impl Others {
         debug_assert!(is_first, "the services of a node do not change");
     }
 
+    /// The services; none while the node starts or stops.
+    pub fn families(&self) -> Vec<Family> {
+        let registry = self.0.get().and_then(Weak::upgrade);
+        registry.map(|registry| registry.families().collect()).unwrap_or_default()
+    }
+
     /// Carries out one request like [`Services::ask`]. It has no request id, and another member answers it
     /// within 30 seconds. `SERVICE_UNAVAILABLE` while the node starts or stops.
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {

@@ -14,12 +14,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_api::kv::{BatchRead, Compact, Lifetime, ReadKey, WriteOperation};
+use aspen_api::kv::{BatchRead, Compact, Lifetime, ReadKey, ReadResult, WriteOperation};
 use aspen_api::limits::MAX_BATCH_OPERATIONS;
 use aspen_api::{ClusterTicket, Key, KeyValueStore, LeaseId, Prefix, Revision};
 use aspen_blobs::large::{self, Reference};
 use aspen_blobs::{ClusterBlobs, Rights, with_blobs};
 use aspen_client::Client;
+use aspen_federation::GetKeyOrigin;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use net_blobs::Blobs;
@@ -75,6 +76,8 @@ Examples:
         read: ReadOptions,
         #[arg(from_global)]
         json: bool,
+        #[arg(from_global)]
+        verbose: u8,
     },
     /// Set a key. This removes its time to live and its lease.
     #[command(after_help = "\
@@ -299,6 +302,53 @@ fn check_count(count: usize, what: &str) -> Result<(), Failure> {
     }
 }
 
+async fn get(
+    client: &Client,
+    read: ReadKey,
+    json: bool,
+    is_verbose: bool,
+) -> Result<Outcome, Failure> {
+    let (found, key) = (client.send(read.clone()).await?, read.key);
+    if !is_verbose || found.item.is_none() {
+        return value(client, &key, found, json).await;
+    }
+    let origin = client
+        .send(GetKeyOrigin { key: key.clone(), revision: Some(found.revision) })
+        .await?
+        .source;
+    let origin = origin.as_deref().unwrap_or("local");
+    let mut outcome = value(client, &key, found, json).await?;
+    outcome.json["origin"] = origin.into();
+    Ok(outcome.with_note(format!("origin: {origin}")))
+}
+
+async fn value(
+    client: &Client,
+    key: &Key,
+    mut found: ReadResult,
+    json: bool,
+) -> Result<Outcome, Failure> {
+    if let Some(item) = &mut found.item
+        && let Some(reference) = Reference::of(&item.value)
+    {
+        if !json {
+            // Values can be larger than memory.
+            let blobs = ClusterBlobs::open(client, Rights::Read).await?;
+            blobs.get(reference.hash, io::stdout()).await?;
+            return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
+        }
+        if reference.bytes > MAX_JSON_VALUE_BYTES {
+            return Err(Failure::usage(format!(
+                "the value has {} bytes, too many for JSON; leave out --json to get the value alone",
+                reference.bytes
+            )));
+        }
+        let read = |blobs: Blobs| async move { large::get(&blobs, reference).await };
+        item.value = with_blobs(client, Rights::Read, read).await?.into();
+    }
+    Ok(show::got(key, &found))
+}
+
 pub(super) async fn run(
     client: &Client,
     ticket: &ClusterTicket,
@@ -309,29 +359,10 @@ pub(super) async fn run(
         hex::decode(&mut command)?;
     }
     match command {
-        KvCommand::Get { key, read, json } => {
-            let (consistency, revision) = (read.consistency.into(), read.revision);
-            let request = ReadKey { key: key.clone(), consistency, revision };
-            let mut found = client.send(request).await?;
-            if let Some(item) = &mut found.item
-                && let Some(reference) = Reference::of(&item.value)
-            {
-                if !json {
-                    // Values can be larger than memory.
-                    let blobs = ClusterBlobs::open(client, Rights::Read).await?;
-                    blobs.get(reference.hash, io::stdout()).await?;
-                    return Ok(Outcome { text: Text::Written, ..Outcome::new(Value::Null, "") });
-                }
-                if reference.bytes > MAX_JSON_VALUE_BYTES {
-                    return Err(Failure::usage(format!(
-                        "the value has {} bytes, too many for JSON; leave out --json to get the value alone",
-                        reference.bytes
-                    )));
-                }
-                let read = |blobs: Blobs| async move { large::get(&blobs, reference).await };
-                item.value = with_blobs(client, Rights::Read, read).await?.into();
-            }
-            Ok(show::got(&key, &found))
+        KvCommand::Get { key, read, json, verbose } => {
+            let read =
+                ReadKey { key, consistency: read.consistency.into(), revision: read.revision };
+            get(client, read, json, verbose > 0).await
         }
         KvCommand::Set { key, value, file, lifetime } => {
             match input::any_value(value, file.as_deref())? {

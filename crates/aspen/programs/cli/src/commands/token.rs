@@ -146,9 +146,9 @@ pub(crate) struct Issue {
     pub(crate) key_file: Option<PathBuf>,
     /// A capability: read:PREFIX, write:PREFIX, delete:PREFIX or full:PREFIX for keys; log-read:PREFIX,
     /// log-write:PREFIX or log-full:PREFIX for logs; daemon:PREFIX; job:PREFIX, worker:PREFIX or shell for
-    /// jobs; repo-read:NAME, repo-write:NAME, repo-admin:NAME or pipelines; publish:PREFIX,
-    /// subscribe:PREFIX or consume:PREFIX (with queue groups)
-    /// for channels; serve:PREFIX or call:PREFIX for methods; admin or delegate. Repeat it for more.
+    /// jobs; repo-read:NAME, repo-write:NAME, repo-admin:NAME or pipelines; doc-read:PREFIX, doc-write:PREFIX
+    /// or doc-admin:PREFIX for documents; publish:PREFIX, subscribe:PREFIX or consume:PREFIX (with queue
+    /// groups) for channels; serve:PREFIX or call:PREFIX for methods; admin or delegate. Repeat it for more.
     #[arg(long = "capability", value_name = "CAPABILITY")]
     pub(crate) capabilities: Vec<Capability>,
     /// With --key-file: who may use it, an entity id or `bearer` [default: bearer]

@@ -87,6 +87,9 @@ fn each_request(sender: &mut Sender) {
     aspen_ci::requests::each_request(sender);
     aspen_coordination::each_request(sender);
     aspen_dns::each_request(sender);
+    aspen_documents::each_request(sender);
+    aspen_documents_server::each_request(sender);
+    aspen_federation::each_request(sender);
     aspen_forge::requests::each_request(sender);
     aspen_hooks::each_request(sender);
     aspen_identity::each_request(sender);
@@ -114,7 +117,7 @@ fn each_request_lets_in_the_roles_of_its_line() {
             .json()
     };
     let other = "--capability full:z --capability log-full:z --capability daemon:z --capability job:z \
-                 --capability worker:z --capability repo-admin:z/";
+                 --capability worker:z --capability repo-admin:z/ --capability doc-admin:z";
     let rights = [
         ("other", other),
         ("viewer", "--role viewer"),

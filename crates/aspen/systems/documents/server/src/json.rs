@@ -1,0 +1,241 @@
+//! Reads and writes the values of a document as JSON.
+//!
+//! Strings are written as collaborative text, which is what Automerge's JavaScript package calls a string.
+
+use aspen_api::{ApiError, ErrorCode, UnixMillis, invalid};
+use aspen_documents::limits::MAX_READ_JSON_BYTES;
+use automerge::transaction::{CommitOptions, Transactable, Transaction};
+use automerge::{
+    Automerge, AutomergeError, ObjId, ObjType, Prop, ROOT, ReadDoc, ScalarValue, Value,
+};
+use data_encoding::BASE64;
+use serde_json::{Value as Json, json};
+
+use crate::limits::MAX_JSON_DEPTH;
+use crate::measure::malformed;
+
+/// The step that appends to a list (RFC 6901).
+const APPEND: &str = "-";
+
+fn steps(path: &str) -> Result<Vec<String>, ApiError> {
+    match path.strip_prefix('/') {
+        Some(pointer) => {
+            Ok(pointer.split('/').map(|step| step.replace("~1", "/").replace("~0", "~")).collect())
+        }
+        None if path.is_empty() => Ok(Vec::new()),
+        None if path.contains('[') || path.split('.').any(str::is_empty) => Err(invalid(format!(
+            "invalid path {path:?}: write tasks.0.title, or the JSON Pointer /tasks/0/title"
+        ))),
+        None => Ok(path.split('.').map(str::to_owned).collect()),
+    }
+}
+
+fn absent(path: &str) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, format!("the document has no value at {path}"))
+}
+
+fn too_large() -> ApiError {
+    let most = MAX_READ_JSON_BYTES >> 20;
+    let text = format!(
+        "the value has more than {MAX_JSON_DEPTH} levels or {most} MiB of JSON. Use a part of it"
+    );
+    ApiError::new(ErrorCode::TooLarge, text)
+}
+
+/// The key of a map, or the index of a list. The index may be the end of the list.
+fn property(doc: &impl ReadDoc, object: &ObjId, step: &str) -> Option<Prop> {
+    match doc.object_type(object).ok()? {
+        ObjType::Map | ObjType::Table => Some(step.into()),
+        ObjType::List if step == APPEND => Some(doc.length(object).into()),
+        ObjType::List => {
+            step.parse().ok().filter(|index| *index < doc.length(object)).map(Prop::Seq)
+        }
+        ObjType::Text => None,
+    }
+}
+
+fn find<'d>(doc: &'d impl ReadDoc, steps: &[String]) -> Option<(Value<'d>, ObjId)> {
+    let root = (Value::Object(ObjType::Map), ROOT);
+    steps.iter().try_fold(root, |(_, id), step| doc.get(&id, property(doc, &id, step)?).ok()?)
+}
+
+pub(crate) fn get(doc: &Automerge, path: &str) -> Result<String, ApiError> {
+    let (value, id) = find(doc, &steps(path)?).ok_or_else(|| absent(path))?;
+    let mut out = String::new();
+    print(doc, (value, id), MAX_JSON_DEPTH, &mut out).map(|()| out)
+}
+
+fn print(
+    doc: &Automerge,
+    (value, id): (Value<'_>, ObjId),
+    depth: usize,
+    out: &mut String,
+) -> Result<(), ApiError> {
+    let deeper = || depth.checked_sub(1).ok_or_else(too_large);
+    let comma = |index| if index == 0 { "" } else { "," };
+    match value {
+        Value::Object(ObjType::Map | ObjType::Table) => {
+            out.push('{');
+            for (index, item) in doc.map_range(&id, ..).enumerate() {
+                *out += &format!("{}{}:", comma(index), json!(item.key));
+                let id = item.id();
+                print(doc, (item.value.into_value(), id), deeper()?, out)?;
+            }
+            out.push('}');
+        }
+        Value::Object(ObjType::List) => {
+            out.push('[');
+            for item in doc.list_range(&id, ..) {
+                *out += comma(item.index);
+                let id = item.id();
+                print(doc, (item.value.into_value(), id), deeper()?, out)?;
+            }
+            out.push(']');
+        }
+        Value::Object(ObjType::Text) => {
+            *out += &json!(doc.text(&id).map_err(malformed)?).to_string()
+        }
+        Value::Scalar(scalar) => match &*scalar {
+            ScalarValue::Str(text) if text.len() > MAX_READ_JSON_BYTES => return Err(too_large()),
+            ScalarValue::Bytes(bytes) | ScalarValue::Unknown { bytes, .. } => {
+                out.extend(["\"", &BASE64.encode(bytes), "\""]);
+            }
+            other => *out += &json!(other).to_string(),
+        },
+    }
+    if out.len() > MAX_READ_JSON_BYTES { Err(too_large()) } else { Ok(()) }
+}
+
+fn depth(value: &Json) -> usize {
+    match value {
+        Json::Array(items) => items.iter().map(|item| 1 + depth(item)).max().unwrap_or(0),
+        Json::Object(fields) => fields.values().map(|item| 1 + depth(item)).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
+/// Sets or removes a value in one change.
+pub(crate) fn edit(
+    doc: &mut Automerge,
+    path: &str,
+    json: Option<&str>,
+    message: &str,
+    now: UnixMillis,
+) -> Result<(), ApiError> {
+    let value = json.map(serde_json::from_str::<Json>).transpose();
+    let (value, steps) =
+        (value.map_err(|error| invalid(format!("invalid JSON: {error}")))?, steps(path)?);
+    if steps.len() + value.as_ref().map_or(0, depth) > MAX_JSON_DEPTH {
+        return Err(too_large());
+    }
+    let options = || {
+        let options = CommitOptions::default().with_time((now.0 / 1_000) as i64);
+        if message.is_empty() { options } else { options.with_message(message) }
+    };
+    let mut txn = doc.transaction();
+    match (steps.split_last(), value) {
+        (None, Some(value @ Json::Object(_))) => {
+            fill(&mut txn, &ROOT, &value).map_err(malformed)?
+        }
+        (None, _) => return Err(invalid("a whole document is a JSON object, such as {}")),
+        (Some(_), Some(value)) => set(&mut txn, &ROOT, &steps, value)?,
+        (Some((last, parents)), None) => {
+            let parent = find(&txn, &steps).and(find(&txn, parents)).ok_or_else(|| absent(path))?.1;
+            let property = property(&txn, &parent, last).ok_or_else(|| absent(path))?;
+            txn.delete(parent, property).map_err(malformed)?;
+        }
+    }
+    txn.commit_with(options());
+    // automerge-repo takes a document without changes for one that has not arrived.
+    if doc.is_empty() {
+        doc.empty_commit(options());
+    }
+    Ok(())
+}
+
+fn set(
+    txn: &mut Transaction<'_>,
+    object: &ObjId,
+    steps: &[String],
+    value: Json,
+) -> Result<(), ApiError> {
+    let (step, rest) = (&steps[0], &steps[1..]);
+    let property = property(txn, object, step).ok_or_else(|| {
+        invalid(format!(
+            "cannot set {step:?}: its parent is neither an object nor a list with this index"
+        ))
+    })?;
+    match txn.get(object, property.clone()).map_err(malformed)? {
+        Some((_, child)) if !rest.is_empty() => set(txn, &child, rest, value),
+        _ => {
+            let wrap = |inner, step: &String| {
+                if step == APPEND { json!([inner]) } else { json!({ step: inner }) }
+            };
+            put(txn, object, property, &rest.iter().rfold(value, wrap)).map_err(malformed)
+        }
+    }
+}
+
+/// Writes a value. An object of the same type stays, so that concurrent edits inside it survive.
+fn put(
+    txn: &mut Transaction<'_>,
+    parent: &ObjId,
+    property: Prop,
+    value: &Json,
+) -> Result<(), AutomergeError> {
+    let new = match value {
+        Json::Object(_) => Value::Object(ObjType::Map),
+        Json::Array(_) => Value::Object(ObjType::List),
+        Json::String(_) => Value::Object(ObjType::Text),
+        Json::Null => ScalarValue::Null.into(),
+        Json::Bool(flag) => (*flag).into(),
+        Json::Number(number) => match (number.as_i64(), number.as_u64()) {
+            (Some(signed), _) => signed.into(),
+            (None, Some(large)) => large.into(),
+            (None, None) => number.as_f64().unwrap_or_default().into(),
+        },
+    };
+    let object = match (txn.get(parent, property.clone())?, property, new) {
+        (Some((old, id)), _, new @ Value::Object(_)) if old == new => id,
+        (None, Prop::Seq(end), Value::Object(kind)) => txn.insert_object(parent, end, kind)?,
+        (None, Prop::Seq(end), Value::Scalar(scalar)) => {
+            return txn.insert(parent, end, scalar.into_owned());
+        }
+        (_, property, Value::Object(kind)) => txn.put_object(parent, property, kind)?,
+        (_, property, Value::Scalar(scalar)) => {
+            return txn.put(parent, property, scalar.into_owned());
+        }
+    };
+    fill(txn, &object, value)
+}
+
+/// Makes an object equal to a value of its type.
+fn fill(txn: &mut Transaction<'_>, object: &ObjId, value: &Json) -> Result<(), AutomergeError> {
+    match value {
+        Json::Object(fields) => {
+            let gone: Vec<_> = txn.keys(object).filter(|key| !fields.contains_key(key)).collect();
+            gone.into_iter().try_for_each(|key| txn.delete(object, key))?;
+            fields.iter().try_for_each(|(key, value)| put(txn, object, key.into(), value))
+        }
+        Json::Array(items) => {
+            (items.len()..txn.length(object))
+                .rev()
+                .try_for_each(|index| txn.delete(object, index))?;
+            items
+                .iter()
+                .enumerate()
+                .try_for_each(|(index, item)| put(txn, object, index.into(), item))
+        }
+        // Automerge's own diff takes quadratic time.
+        Json::String(new) => {
+            let [old, new] = [&txn.text(object)?, new].map(|text| text.chars().collect::<Vec<_>>());
+            let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+            let (old, new) = (&old[start..], &new[start..]);
+            let end =
+                old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+            let inserted: String = new[..new.len() - end].iter().collect();
+            txn.splice_text(object, start, (old.len() - end) as isize, &inserted)
+        }
+        Json::Null | Json::Bool(_) | Json::Number(_) => Ok(()),
+    }
+}

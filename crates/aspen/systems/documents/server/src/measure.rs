@@ -1,0 +1,322 @@
+//! Measures Automerge's bytes without expanding them.
+//!
+//! Columns are run-length encoded and may be deflated, so twenty bytes can stand for a billion operations.
+//! Automerge has no limits of its own. The format: <https://automerge.org/automerge-binary-format-spec>.
+//!
+//! Invariant: the time and the memory of a measurement are bounded by [`MAX_DOCUMENT_MEMORY`].
+
+use std::io::Read;
+
+use aspen_api::{ApiError, ErrorCode, invalid, record};
+use aspen_documents::limits::{MAX_ACTOR_BYTES, MAX_HEADS};
+use automerge::ChangeHash;
+use bytes::Bytes;
+use flate2::bufread::DeflateDecoder;
+use ring::digest::{Context, SHA256};
+
+use crate::limits::{CHANGE_MEMORY, EMPTY_DOCUMENT_MEMORY, MAX_DOCUMENT_MEMORY, OPERATION_MEMORY};
+
+pub(crate) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
+/// Copies of a value that exist while it is applied.
+const COPIES: u64 = 3;
+/// More columns than any version of Automerge writes.
+const COLUMNS: usize = 64;
+/// The bit of a column's specification that marks it as deflated.
+const DEFLATED: u64 = 8;
+/// The column with the kinds of operations, and the kind of a mark.
+const ACTIONS: u64 = 0x42;
+const MARK: u64 = 7;
+
+record! {
+    /// What some changes expand to.
+    #[derive(Copy, Default)]
+    pub struct Size {
+        /// Bytes of columns, keys and values.
+        pub bytes: u64,
+        /// Operations, or links between operations if these are more.
+        pub operations: u64,
+        /// Changes.
+        pub changes: u64,
+        /// Actors that begin in them.
+        pub actors: u64,
+    }
+}
+
+impl Size {
+    /// The estimated peak of memory. Automerge keeps four bytes for each actor at every 16th change.
+    pub(crate) fn memory(self) -> u64 {
+        let parts = [
+            self.bytes.saturating_mul(COPIES),
+            self.operations.saturating_mul(OPERATION_MEMORY),
+            self.changes.max(self.actors).saturating_mul(CHANGE_MEMORY),
+            self.changes.saturating_mul(self.actors) / 4,
+        ];
+        parts.into_iter().fold(EMPTY_DOCUMENT_MEMORY, u64::saturating_add)
+    }
+
+    /// `TOO_LARGE` if no document may have the sum.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), ApiError> {
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.operations = self.operations.saturating_add(other.operations);
+        self.changes = self.changes.saturating_add(other.changes);
+        self.actors = self.actors.saturating_add(other.actors);
+        if self.memory() > MAX_DOCUMENT_MEMORY { Err(too_large()) } else { Ok(()) }
+    }
+
+    fn add_bytes(&mut self, bytes: u64) -> Result<(), ApiError> {
+        self.add(Self { bytes, ..Self::default() })
+    }
+}
+
+fn too_large() -> ApiError {
+    let text = format!(
+        "the document and its history would need more than {} MiB of memory. Continue in a new document",
+        MAX_DOCUMENT_MEMORY >> 20
+    );
+    ApiError::new(ErrorCode::TooLarge, text)
+}
+
+pub(crate) fn malformed(why: impl core::fmt::Display) -> ApiError {
+    invalid(format!("invalid Automerge data: {why}"))
+}
+
+/// Reads the numbers and lists of Automerge's formats.
+pub(crate) struct Reader<'b>(pub(crate) &'b [u8]);
+
+impl<'b> Reader<'b> {
+    pub(crate) fn take(&mut self, len: u64) -> Result<&'b [u8], ApiError> {
+        let taken = usize::try_from(len).ok().and_then(|len| self.0.split_off(..len));
+        taken.ok_or_else(|| malformed("it ends too early"))
+    }
+
+    /// The bits of a LEB128 number, and how many they are.
+    fn bits(&mut self) -> Result<(i128, u32), ApiError> {
+        let mut bits = 0;
+        for shift in (0..70).step_by(7) {
+            let byte = self.take(1)?[0];
+            bits |= i128::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok((bits, shift + 7));
+            }
+        }
+        Err(malformed("a number is too long"))
+    }
+
+    pub(crate) fn number(&mut self) -> Result<u64, ApiError> {
+        self.bits()?.0.try_into().map_err(malformed)
+    }
+
+    fn signed(&mut self) -> Result<i64, ApiError> {
+        let (bits, count) = self.bits()?;
+        (bits << (128 - count) >> (128 - count)).try_into().map_err(malformed)
+    }
+
+    pub(crate) fn count(&mut self, most: usize, what: &str) -> Result<u64, ApiError> {
+        let count = Some(self.number()?).filter(|count| *count <= most as u64);
+        count.ok_or_else(|| malformed(format_args!("it has more than {most} {what}")))
+    }
+
+    pub(crate) fn bytes(&mut self) -> Result<&'b [u8], ApiError> {
+        self.number().and_then(|len| self.take(len))
+    }
+
+    /// A list of heads. An editor may add its own to those of the stored document.
+    pub(crate) fn hashes(&mut self) -> Result<Vec<ChangeHash>, ApiError> {
+        let count = self.count(2 * MAX_HEADS, "heads")?;
+        Ok(self.take(32 * count)?.as_chunks().0.iter().copied().map(ChangeHash).collect())
+    }
+
+    fn actor(&mut self) -> Result<(), ApiError> {
+        self.count(MAX_ACTOR_BYTES, "bytes in an actor id").and_then(|len| self.take(len)).map(drop)
+    }
+
+    fn actors(&mut self) -> Result<u64, ApiError> {
+        let count = self.number()?;
+        (0..count).try_for_each(|_| self.actor()).map(|()| count)
+    }
+
+    /// The specification and the length of each column.
+    fn layout(&mut self) -> Result<Vec<(u64, u64)>, ApiError> {
+        (0..self.count(COLUMNS, "columns")?).map(|_| Ok((self.number()?, self.number()?))).collect()
+    }
+}
+
+pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+/// A saved document, or one change.
+#[derive(Clone)]
+pub(crate) struct Chunk {
+    pub(crate) bytes: Bytes,
+    /// The hash of a change. `None` for a document.
+    pub(crate) hash: Option<ChangeHash>,
+    /// The changes that must come first.
+    pub(crate) dependencies: Vec<ChangeHash>,
+    /// Whether it is a change with marks of rich text, or with newer kinds of operations.
+    pub(crate) has_marks: bool,
+}
+
+/// Splits bytes into their chunks, and adds up what they expand to.
+pub(crate) fn measure(bytes: &Bytes) -> Result<(Vec<Chunk>, Size), ApiError> {
+    let (mut input, mut chunks, mut size) = (Reader(bytes), Vec::new(), Size::default());
+    while !input.0.is_empty() {
+        let start = bytes.len() - input.0.len();
+        if input.take(4)? != MAGIC {
+            return Err(malformed("it is neither a saved document nor a change"));
+        }
+        let (checksum, kind, body) = (input.take(4)?, input.take(1)?[0], input.bytes()?);
+        let (hash, (dependencies, has_marks)) = match kind {
+            0 => (hash_of(0, body), document(body, &mut size).map(|()| (Vec::new(), false))?),
+            1 => (hash_of(1, body), change(body, &mut size)?),
+            2 => {
+                inflate(body).and_then(|body| Ok((hash_of(1, &body), change(&body, &mut size)?)))?
+            }
+            _ => return Err(malformed(format_args!("chunks of type {kind} are not supported"))),
+        };
+        if !hash.0.starts_with(checksum) {
+            return Err(malformed("a checksum is wrong"));
+        }
+        let bytes = bytes.slice(start..bytes.len() - input.0.len());
+        chunks.push(Chunk { bytes, hash: (kind != 0).then_some(hash), dependencies, has_marks });
+    }
+    Ok((chunks, size))
+}
+
+pub(crate) fn hash_of(kind: u8, body: &[u8]) -> ChangeHash {
+    let (mut head, mut hasher) = (vec![kind], Context::new(&SHA256));
+    put_number(&mut head, body.len() as u64);
+    hasher.update(&head);
+    hasher.update(body);
+    ChangeHash(hasher.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
+}
+
+fn inflate(deflated: &[u8]) -> Result<Vec<u8>, ApiError> {
+    let (mut bytes, most) = (Vec::new(), MAX_DOCUMENT_MEMORY / COPIES);
+    DeflateDecoder::new(deflated).take(most).read_to_end(&mut bytes).map_err(malformed)?;
+    if bytes.len() as u64 == most { Err(too_large()) } else { Ok(bytes) }
+}
+
+/// Adds a change to `size`, and returns its dependencies and whether it has marks.
+fn change(body: &[u8], size: &mut Size) -> Result<(Vec<ChangeHash>, bool), ApiError> {
+    let mut input = Reader(body);
+    let (dependencies, (), sequence) = (input.hashes()?, input.actor()?, input.number()?);
+    let (_start, _time, _message) = (input.number()?, input.signed()?, input.bytes()?);
+    let (others, layout) = (input.actors()?, input.layout()?);
+    let found = columns(&mut input, &layout, size)?;
+    let operations = found.rows.max(found.links).max(others);
+    size.add(Size {
+        bytes: body.len() as u64,
+        operations,
+        changes: 1,
+        actors: (sequence == 1).into(),
+    })?;
+    Ok((dependencies, found.has_marks))
+}
+
+fn document(body: &[u8], size: &mut Size) -> Result<(), ApiError> {
+    let mut input = Reader(body);
+    let (actors, _heads) = (input.actors()?, input.hashes()?);
+    let layouts = (input.layout()?, input.layout()?);
+    let changes = columns(&mut input, &layouts.0, size)?;
+    let operations = columns(&mut input, &layouts.1, size)?;
+    // A deletion is saved as a link, and gets a copy of its key back when it is loaded.
+    if operations.links.saturating_mul(operations.longest_text) > MAX_DOCUMENT_MEMORY {
+        return Err(too_large());
+    }
+    size.add(Size {
+        bytes: changes.links.saturating_mul(32).saturating_add(body.len() as u64),
+        operations: operations.rows.max(operations.links),
+        changes: changes.rows.max(1),
+        actors,
+    })
+}
+
+/// The largest counts among some columns.
+#[derive(Default)]
+struct Counts {
+    rows: u64,
+    /// Entries of groups: dependencies, predecessors or successors.
+    links: u64,
+    longest_text: u64,
+    has_marks: bool,
+}
+
+/// Counts the entries of columns, and adds the bytes that they gain by expansion to `size`.
+fn columns(
+    input: &mut Reader<'_>,
+    layout: &[(u64, u64)],
+    size: &mut Size,
+) -> Result<Counts, ApiError> {
+    let (mut counts, mut group) = (Counts::default(), None);
+    for &(spec, len) in layout {
+        let (id, kind, data) = (spec >> 4, spec & 7, input.take(len)?);
+        let inflated = (spec & DEFLATED != 0).then(|| inflate(data)).transpose()?;
+        let data = inflated.as_deref().unwrap_or(data);
+        size.add_bytes((data.len() as u64).saturating_sub(len))?;
+        let column = Column::read(kind, Reader(data))?;
+        counts.has_marks |= spec == ACTIONS && column.largest >= MARK;
+        let entries = if group == Some(id) { &mut counts.links } else { &mut counts.rows };
+        *entries = column.entries.max(*entries);
+        match kind {
+            Column::GROUP => (group, counts.links) = (Some(id), counts.links.max(column.sum)),
+            Column::TEXT => {
+                counts.longest_text = counts.longest_text.max(column.largest);
+                size.add_bytes(column.sum)?;
+            }
+            Column::LENGTHS if column.sum > MAX_DOCUMENT_MEMORY / COPIES => return Err(too_large()),
+            _ => {}
+        }
+    }
+    Ok(counts)
+}
+
+/// The entries of one column. Texts and values count as their lengths.
+#[derive(Default)]
+struct Column {
+    entries: u64,
+    sum: u64,
+    largest: u64,
+}
+
+impl Column {
+    const GROUP: u64 = 0;
+    const DELTAS: u64 = 3;
+    const FLAGS: u64 = 4;
+    const TEXT: u64 = 5;
+    const LENGTHS: u64 = 6;
+    const VALUES: u64 = 7;
+
+    fn read(kind: u64, mut input: Reader<'_>) -> Result<Self, ApiError> {
+        let entry = |input: &mut Reader<'_>| match kind {
+            Self::DELTAS => input.signed().map(|_| 0),
+            Self::TEXT => input.bytes().map(|text| text.len() as u64),
+            Self::LENGTHS => input.number().map(|typed| typed >> 4),
+            _ => input.number(),
+        };
+        let mut column = Self::default();
+        while kind != Self::VALUES && !input.0.is_empty() {
+            // Flags are only lengths of runs, like a run of nulls.
+            match if kind == Self::FLAGS { 0 } else { input.signed()? } {
+                0 => column.add(input.number()?, 0),
+                run @ 1.. => column.add(run.unsigned_abs(), entry(&mut input)?),
+                literals => {
+                    for _ in literals..0 {
+                        column.add(1, entry(&mut input)?);
+                    }
+                }
+            }
+        }
+        Ok(column)
+    }
+
+    fn add(&mut self, times: u64, value: u64) {
+        self.entries = self.entries.saturating_add(times);
+        self.sum = self.sum.saturating_add(times.saturating_mul(value));
+        self.largest = self.largest.max(value);
+    }
+}

@@ -1,0 +1,329 @@
+//! What the requests about documents do.
+
+use core::future::ready;
+use core::time::Duration;
+use std::sync::Arc;
+
+use aspen_api::cluster::Done;
+use aspen_api::kv::Consistency::Linearizable;
+use aspen_api::limits::MAX_WATCH_WAIT;
+use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, Request, Role, Scope, family, invalid, team};
+use aspen_documents::limits::*;
+use aspen_documents::*;
+use aspen_table::Hex;
+use automerge::{ChangeHash, ChangeMetadata};
+use bytes::Bytes;
+use prometheus::PullingGauge;
+use prometheus::core::Collector;
+use tokio::time::{Instant, timeout_at};
+
+use crate::advance::apply;
+use crate::budget::Budget;
+use crate::library::{Library, Loaded, has_change, heads_of};
+use crate::limits::{OPERATION_MEMORY, SESSION_MEMORY};
+use crate::measure::measure;
+use crate::members::ForwardImport;
+use crate::rows::{DOCUMENTS, IDS, IdRow, PIECES, not_found, try_again};
+use crate::write::{Edit, New};
+use crate::{json, presence};
+
+type Answer<T> = Result<T, ApiError>;
+
+pub(crate) struct Documents(pub(crate) Arc<Library>);
+
+impl Service for Documents {
+    fn family(&self) -> Family {
+        Family { number: family::DOCUMENT, name: "documents", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self.0, on_pool(create))
+            .on(&self.0, show)
+            .on(&self.0, on_pool(get))
+            .on(&self.0, on_pool(edit))
+            .on(&self.0, list)
+            .on(&self.0, on_pool(history))
+            .on(&self.0, on_pool(remove))
+            .on(&self.0, on_pool(export))
+            .on(&self.0, on_pool(import))
+            .on(&self.0, |library, caller, it: ForwardImport| {
+                on_pool(import)(library, Caller { team: it.team, ..caller }, it.import)
+            })
+            .on(&self.0, stage)
+            .on(&self.0, presence::relay)
+            .on(&self.0, presence::read)
+    }
+
+    fn collectors(&self) -> Vec<Box<dyn Collector>> {
+        let gauge = |name, help, budget: Budget| -> Box<dyn Collector> {
+            let used = Box::new(move || budget.used() as f64);
+            Box::new(PullingGauge::new(name, help, used).expect("the name is valid"))
+        };
+        let Library { memory, sync_memory, .. } = &*self.0;
+        vec![
+            gauge(
+                "aspen_documents_loaded_bytes",
+                "Estimated memory of loaded documents.",
+                memory.clone(),
+            ),
+            gauge(
+                "aspen_documents_sync_bytes",
+                "Memory of editors' messages and states.",
+                sync_memory.clone(),
+            ),
+        ]
+    }
+}
+
+/// Runs a handler beside the thread of consensus. It runs to its end even if the caller hangs up, so the
+/// request counts in the caller's share of memory until then.
+fn on_pool<R: Request, F: Future<Output = Answer<R::Reply>> + Send + 'static>(
+    handler: fn(Arc<Library>, Caller, R) -> F,
+) -> impl Fn(Arc<Library>, Caller, R) -> BoxFuture<'static, Answer<R::Reply>> {
+    move |library, caller, request| {
+        Box::pin(async move {
+            let charge = library
+                .sync_memory
+                .take(&caller.team, SESSION_MEMORY + request.size_hint() as u64)?;
+            let work =
+                team::scope(team::current(), Box::pin(handler(library.clone(), caller, request)));
+            library
+                .site
+                .pool
+                .spawn(async move { (work.await, charge).0 })
+                .await
+                .map_err(try_again)?
+        })
+    }
+}
+
+async fn create(
+    library: Arc<Library>,
+    caller: Caller,
+    request: CreateDocument,
+) -> Answer<Document> {
+    let (CreateDocument { name, json }, now) = (request, library.site.member.wall());
+    check_name(&name)?;
+    let mut charge = library.memory.empty(&caller.team);
+    library.reserve(&mut charge, json.len() as u64 * OPERATION_MEMORY)?;
+    let new = New { name, id: None, team: caller.team, may_restore: false };
+    let fill: Edit = Box::new(move |doc, _| json::edit(doc, "", Some(&json), "create", now));
+    library.create(caller.request_id, new, fill).await
+}
+
+async fn show(library: Arc<Library>, _: Caller, request: ShowDocument) -> Answer<Document> {
+    let end = Instant::now() + Duration::from_millis(request.wait_ms).min(MAX_WATCH_WAIT);
+    let slot = library.slot(&request.name)?;
+    let mut changes = slot.changes.subscribe();
+    loop {
+        let row = DOCUMENTS.get(&library.site.store, &slot.name).await?;
+        let about = row.ok_or_else(|| not_found(&slot.name))?.value.about;
+        if about.heads != request.known_heads || Instant::now() >= end {
+            return Ok(about);
+        }
+        let _ = timeout_at(end, changes.changed()).await;
+    }
+}
+
+fn unknown_change(hash: impl core::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, format!("the document has no change {hash}"))
+}
+
+async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> Answer<DocumentValue> {
+    let GetDocument { name, path, at } = request;
+    let read = move |Loaded { doc, .. }: &mut Loaded| {
+        let at: Vec<_> = at.iter().map(|id| ChangeHash(id.0)).collect();
+        if let Some(unknown) = at.iter().find(|hash| !has_change(doc, hash)) {
+            return Err(unknown_change(unknown));
+        }
+        let old = (!at.is_empty()).then(|| doc.fork_at(&at)).transpose();
+        let old = old.map_err(crate::measure::malformed)?;
+        let doc = old.as_ref().unwrap_or(doc);
+        Ok(DocumentValue { json: json::get(doc, &path)?, heads: heads_of(doc) })
+    };
+    library.read(&*library.slot(&name)?, Linearizable, read).await
+}
+
+async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> Answer<Document> {
+    let (EditDocument { name, path, json, message }, id) = (request, caller.request_id);
+    let (slot, now) = (library.slot(&name)?, library.site.member.wall());
+    let mut charge = library.memory.empty(&caller.team);
+    library.reserve(&mut charge, json.as_ref().map_or(0, String::len) as u64 * OPERATION_MEMORY)?;
+    let edit: Edit = Box::new(move |doc, _| json::edit(doc, &path, json.as_deref(), &message, now));
+    let result = library.change(&slot, &mut *slot.loaded.lock().await, id, edit).await;
+    match result {
+        // A repeated request may fail because of its own effect. It gets its first reply then.
+        Err(error) if !error.code.is_retryable() => {
+            library.site.update(id, |_| ready(Err(error.clone()))).await
+        }
+        result => result,
+    }
+}
+
+/// Reads only the prefixes that the caller has rights for, so that the cursor tells no other name.
+async fn list(
+    library: Arc<Library>,
+    caller: Caller,
+    request: ListDocuments,
+) -> Answer<DocumentList> {
+    let rights = caller.rights.iter().flat_map(|rights| rights.iter());
+    let mut prefixes: Vec<_> = rights.map(|right| &right.prefix).chain([&request.prefix]).collect();
+    prefixes.retain(|it| {
+        it.starts_with(&request.prefix) && caller.may(Role::Read, Scope::Documents, it)
+    });
+    prefixes.sort();
+    prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+    let mut documents = Vec::new();
+    for prefix in prefixes {
+        let scan = DOCUMENTS.scan().starting_with(prefix).continuing(request.after.as_ref());
+        let page = scan.limit(MAX_LISTED - documents.len()).page(&library.site.store).await?;
+        let has_more = page.next.is_some();
+        documents.extend(page.values().map(|row| row.about));
+        if has_more || documents.len() == MAX_LISTED {
+            return Ok(DocumentList {
+                after: documents.last().map(|it| it.name.clone()),
+                documents,
+            });
+        }
+    }
+    Ok(DocumentList { documents, after: None })
+}
+
+async fn history(
+    library: Arc<Library>,
+    _: Caller,
+    request: GetDocumentHistory,
+) -> Answer<DocumentHistory> {
+    let read = move |loaded: &mut Loaded| {
+        let all = loaded.doc.get_changes_meta(&[]);
+        let place = |id: ChangeId| {
+            all.iter().position(|it| it.hash.0 == id.0).ok_or_else(|| unknown_change(id))
+        };
+        let end = request.before.map_or(Ok(all.len()), place)?;
+        let changes: Vec<_> = all[..end].iter().rev().take(MAX_LISTED).map(describe).collect();
+        Ok(DocumentHistory {
+            before: changes.last().filter(|_| end > MAX_LISTED).map(|it| it.id),
+            changes,
+        })
+    };
+    library.read(&*library.slot(&request.name)?, Linearizable, read).await
+}
+
+fn describe(change: &ChangeMetadata<'_>) -> ChangeInfo {
+    let message = change.message.as_deref().unwrap_or_default();
+    let seconds = u32::try_from(change.timestamp).ok().filter(|seconds| *seconds > 0);
+    ChangeInfo {
+        id: ChangeId(change.hash.0),
+        actor: change.actor.to_hex_string(),
+        time_ms: seconds.map(|seconds| u64::from(seconds) * 1_000),
+        operations: (change.max_op + 1).saturating_sub(change.start_op),
+        message: message[..message.floor_char_boundary(MAX_CHANGE_MESSAGE_BYTES)].to_owned(),
+    }
+}
+
+async fn remove(
+    library: Arc<Library>,
+    caller: Caller,
+    request: RemoveDocument,
+) -> Answer<Document> {
+    let (name, slot) = (&request.name, library.slot(&request.name)?);
+    // Without the lock, busy editors would win each race for the row.
+    let mut place = slot.loaded.lock().await;
+    *place = None;
+    let update = library.site.update(caller.request_id, |txn| async move {
+        let row = txn.get(&DOCUMENTS, name).await?.ok_or_else(|| not_found(name))?;
+        txn.delete(&DOCUMENTS, name);
+        row.delete_segments(&txn, row.first..row.next);
+        txn.set(&IDS, &row.about.id.to_string(), &IdRow { name: name.clone(), is_removed: true });
+        Ok(row.about)
+    });
+    update.await
+}
+
+async fn export(library: Arc<Library>, _: Caller, request: ExportDocument) -> Answer<ExportPage> {
+    let ExportDocument { name, from } = request;
+    let read = move |loaded: &mut Loaded| {
+        let wanted = from.as_ref().map(|from| &from.digest);
+        let (digest, file) =
+            loaded.export.take_if(|(digest, _)| Some(&*digest) == wanted).unwrap_or_else(|| {
+                let file = loaded.doc.save();
+                (Bytes::copy_from_slice(blake3::hash(&file).as_bytes()), file.into())
+            });
+        if wanted.is_some_and(|wanted| *wanted != digest) {
+            return Err(ApiError::new(
+                ErrorCode::Conflict,
+                "the document changed during the export; start again",
+            ));
+        }
+        let start = from.map_or(0, |from| from.offset.min(file.len() as u64) as usize);
+        let end = file.len().min(start + MAX_FILE_PAGE_BYTES);
+        let next = (end < file.len()).then(|| {
+            loaded.export = Some((digest.clone(), file.clone()));
+            ExportCursor { digest, offset: end as u64 }
+        });
+        Ok(ExportPage { bytes: file.slice(start..end), next })
+    };
+    library.read(&*library.slot(&name)?, Linearizable, read).await
+}
+
+async fn stage(library: Arc<Library>, _: Caller, request: StageDocument) -> Answer<Done> {
+    check_name(&request.name)?;
+    check_pieces(request.index.saturating_add(1))?;
+    library.stage(request).await.map(|()| Done {})
+}
+
+fn check_pieces(count: u64) -> Answer<()> {
+    let too_many = || invalid(format!("an import has at most {MAX_PIECES} pieces"));
+    (count <= MAX_PIECES as u64).then_some(()).ok_or_else(too_many)
+}
+
+/// All bytes of an import. Its pieces stay until they expire, so that the import can be repeated.
+async fn assemble(library: &Library, import: &ImportDocument) -> Answer<Bytes> {
+    let Some(Staged { upload, pieces }) = import.staged else { return Ok(import.bytes.clone()) };
+    check_pieces(pieces)?;
+    let mut all = Vec::new();
+    for index in 0..pieces {
+        let piece = PIECES
+            .get(&library.site.store, &(import.name.clone(), Hex(upload), Hex(index)))
+            .await?;
+        all.push(
+            piece
+                .ok_or_else(|| invalid("a piece of the import has expired; start again"))?
+                .value
+                .bytes,
+        );
+    }
+    all.push(import.bytes.clone());
+    Ok(all.concat().into())
+}
+
+async fn import(
+    library: Arc<Library>,
+    caller: Caller,
+    request: ImportDocument,
+) -> Answer<Document> {
+    let (slot, team) = (library.slot(&request.name)?, caller.team);
+    let mut charge = library.memory.empty(&team);
+    library
+        .reserve(&mut charge, request.staged.as_ref().map_or(0, |_| 2 * MAX_IMPORT_BYTES as u64))?;
+    let bytes = assemble(&library, &request).await?;
+    let (chunks, size) = library.compute(&team, move || measure(&bytes)).await?;
+    library.reserve(&mut charge, size.memory())?;
+    let (ImportDocument { name, id, if_absent, .. }, chunks) = (request, Arc::<[_]>::from(chunks));
+    let merge = || library.merge(&slot, id, (chunks.clone(), size));
+    match merge().await {
+        Err(error) if error.code == ErrorCode::NotFound && if_absent != IfAbsent::Fail => {}
+        merged => return merged,
+    }
+    let (new, all) =
+        (New { name, id, team, may_restore: if_absent == IfAbsent::Restore }, chunks.clone());
+    match library.create(None, new, Box::new(move |doc, _| apply(doc, all.iter()))).await {
+        // Another import may have created it meanwhile.
+        Err(taken) if taken.code == ErrorCode::Conflict => merge()
+            .await
+            .map_err(|error| if error.code == ErrorCode::NotFound { taken } else { error }),
+        created => created,
+    }
+}

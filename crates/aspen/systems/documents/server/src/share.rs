@@ -1,0 +1,108 @@
+//! Documents for other clusters.
+//!
+//! A summary is a list of hashes of changes. An export is the document's id, then Automerge's bytes.
+//!
+//! Invariant: an import changes only the document with the given name, and only if that has the export's id.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use aspen_api::kv::Consistency::Linearizable;
+use aspen_api::service::BoxFuture;
+use aspen_api::{ApiError, ErrorCode, Key, Scope};
+use aspen_documents::limits::{MAX_FILE_PAGE_BYTES, MAX_IMPORT_BYTES};
+use aspen_documents::{DocumentId, IfAbsent, ImportDocument, check_name};
+use aspen_part::{MAX_SUMMARY_BYTES, Shareable};
+use automerge::ChangeHash;
+use bytes::Bytes;
+
+use crate::library::{Library, Loaded, has_change};
+use crate::measure::malformed;
+use crate::rows::{DOCUMENTS, try_again};
+
+const ID_BYTES: usize = size_of::<DocumentId>();
+/// Actors whose last change is in a summary.
+const SUMMARY_ACTORS: usize = 256;
+
+/// The heads, and the last changes of recent actors: the source does not know the heads of an edited copy.
+fn summarize(Loaded { doc, .. }: &mut Loaded) -> Result<Bytes, ApiError> {
+    let (changes, mut actors) = (doc.get_changes_meta(&[]), HashSet::new());
+    let last = changes.iter().rev().filter(|change| actors.insert(&change.actor));
+    let hashes = last.take(SUMMARY_ACTORS).map(|change| change.hash).chain(doc.get_heads());
+    Ok(hashes.flat_map(|hash| hash.0).collect())
+}
+
+fn export(Loaded { doc, row, .. }: &Loaded, summary: &[u8]) -> Vec<u8> {
+    let summary = &summary[..summary.len().min(MAX_SUMMARY_BYTES)];
+    let hashes = summary.as_chunks().0.iter().copied().map(ChangeHash);
+    let shared: Vec<_> = hashes.filter(|hash| has_change(doc, hash)).collect();
+    let changes = (!shared.is_empty()).then(|| doc.save_after(&shared));
+    let bytes = changes
+        .filter(|changes| changes.len() <= MAX_FILE_PAGE_BYTES)
+        .unwrap_or_else(|| doc.save());
+    [&row.about.id.0[..], &bytes].concat()
+}
+
+impl Shareable for Library {
+    fn scope(&self) -> Scope {
+        Scope::Documents
+    }
+
+    fn row(&self, name: &str) -> Result<Key, ApiError> {
+        check_name(name)?;
+        DOCUMENTS.key(&name.to_owned())
+    }
+
+    fn max_export_bytes(&self) -> u64 {
+        (ID_BYTES + MAX_IMPORT_BYTES) as u64
+    }
+
+    fn summary<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes, ApiError>> {
+        Box::pin(async move {
+            match self.read(&*self.slot(name)?, Linearizable, summarize).await {
+                Err(error) if error.code == ErrorCode::NotFound => Ok(Bytes::new()),
+                summary => summary,
+            }
+        })
+    }
+
+    fn export<'a>(
+        &'a self,
+        name: &'a str,
+        summary: Bytes,
+        file: &'a Path,
+    ) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move {
+            let bytes = self
+                .read(&*self.slot(name)?, Linearizable, move |it| Ok(export(it, &summary)))
+                .await?;
+            tokio::fs::write(file, bytes).await.map_err(try_again)
+        })
+    }
+
+    fn import<'a>(
+        &'a self,
+        name: &'a str,
+        source: &'a str,
+        file: &'a Path,
+    ) -> BoxFuture<'a, Result<Vec<String>, ApiError>> {
+        Box::pin(async move {
+            let file = Bytes::from(tokio::fs::read(file).await.map_err(try_again)?);
+            let id = DocumentId(*file.first_chunk().ok_or_else(|| malformed("it has no id"))?);
+            let import = ImportDocument {
+                name: name.to_owned(),
+                id: Some(id),
+                if_absent: IfAbsent::Restore,
+                staged: None,
+                bytes: file.slice(ID_BYTES..),
+            };
+            match self.forward(&None, import).await {
+                Err(error) if error.code == ErrorCode::Conflict => Ok(vec![format!(
+                    "the document {name} of {source} was left out: {}",
+                    error.message
+                )]),
+                imported => imported.map(|_| Vec::new()),
+            }
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! The state of Automerge's sync protocol for one client and one document, without I/O.
+//!
+//! Invariant: it never changes the document.
+
+use std::collections::HashSet;
+
+use aspen_api::ApiError;
+use aspen_documents::limits::MAX_FILE_PAGE_BYTES;
+use automerge::Automerge;
+use automerge::sync::{self, SyncDoc};
+use bytes::Bytes;
+
+use super::messages::SyncMessage;
+use crate::library::has_change;
+use crate::limits::SESSION_MEMORY;
+use crate::measure::{Chunk, malformed};
+
+/// The memory of a hash in a set.
+const HASH_MEMORY: usize = 64;
+
+#[derive(Default)]
+pub(super) struct Exchange {
+    pub(super) state: sync::State,
+    /// The client's newest message, until it is answered. It says all that older messages have said.
+    unanswered: Option<sync::Message>,
+    message_bytes: usize,
+    /// The client's changes that are not stored yet. It never sends them again on this connection, and a false
+    /// positive of a Bloom filter makes it send changes before their dependencies.
+    pub(super) waiting: Vec<Chunk>,
+}
+
+pub(super) enum Step {
+    /// The first chunks of `waiting`, so many, are ready for the leader.
+    Store(usize, Bytes),
+    Send(Bytes),
+    Rest,
+}
+
+impl Exchange {
+    /// Forgets a document that is gone.
+    pub(super) fn reset(&mut self) {
+        self.state.read_only = core::mem::take(self).state.read_only;
+    }
+
+    pub(super) fn receive(&mut self, message: SyncMessage) {
+        if message.rest.flags.is_some_and(|flags| flags.contains(sync::MessageFlags::SYNC_RESET)) {
+            self.state.sent_hashes.clear();
+        }
+        // Changes get an answer, even if the client can guess its heads.
+        self.state.have_responded &= message.chunks.is_empty() || self.state.read_only;
+        (self.unanswered, self.message_bytes) = (Some(message.rest), message.rest_bytes);
+        self.waiting.extend(message.chunks);
+    }
+
+    pub(super) fn memory(&self) -> u64 {
+        let chunk = |it: &Chunk| size_of::<Chunk>() + it.bytes.len() + 32 * it.dependencies.len();
+        let waiting: usize = self.waiting.iter().map(chunk).sum();
+        SESSION_MEMORY
+            + 2 * (waiting + self.message_bytes) as u64
+            + (HASH_MEMORY * self.state.sent_hashes.len()) as u64
+    }
+
+    /// Moves the chunks whose dependencies are known to the front, and returns their number.
+    fn sort_waiting(&mut self, doc: &Automerge) -> usize {
+        let (mut hashes, mut bytes) = (HashSet::new(), 0);
+        let (mut ready, mut later) = (Vec::new(), Vec::new());
+        for chunk in core::mem::take(&mut self.waiting) {
+            let is_known = |hash| hashes.contains(hash) || has_change(doc, hash);
+            let fits = ready.is_empty() || bytes + chunk.bytes.len() <= MAX_FILE_PAGE_BYTES;
+            if self.state.read_only || chunk.hash.as_ref().is_some_and(is_known) {
+                continue;
+            } else if fits && chunk.dependencies.iter().all(is_known) {
+                hashes.extend(chunk.hash);
+                bytes += chunk.bytes.len();
+                ready.push(chunk);
+            } else {
+                later.push(chunk);
+            }
+        }
+        let count = ready.len();
+        self.waiting = ready.into_iter().chain(later).collect();
+        count
+    }
+
+    pub(super) fn step(&mut self, doc: &mut Automerge) -> Result<Step, ApiError> {
+        if let ready @ 1.. = self.sort_waiting(doc) {
+            let chunks: Vec<_> = self.waiting[..ready].iter().map(|it| &it.bytes[..]).collect();
+            return Ok(Step::Store(ready, chunks.concat().into()));
+        }
+        if let Some(message) = self.unanswered.take() {
+            doc.receive_sync_message(&mut self.state, message).map_err(malformed)?;
+        }
+        let Some(mut message) = doc.generate_sync_message(&mut self.state) else {
+            return Ok(Step::Rest);
+        };
+        let held: HashSet<_> = self.waiting.iter().filter_map(|chunk| chunk.hash).collect();
+        message.need.extend(self.waiting.iter().flat_map(|chunk| &chunk.dependencies));
+        message.need.retain(|hash| !held.contains(hash) && !has_change(doc, hash));
+        message.need.sort_unstable();
+        message.need.dedup();
+        Ok(Step::Send(message.encode().into()))
+    }
+}

@@ -1,0 +1,178 @@
+//! The server's side of WebSocket (RFC 6455), for binary messages without extensions.
+//!
+//! Invariant: a message is charged before it is read, and its buffer ends with it. Libraries allocate for the
+//! announced length and keep that buffer, so each connection could hold the largest message.
+
+use core::time::Duration;
+
+use aspen_api::{ApiError, ErrorCode, invalid};
+use aspen_documents::limits::MAX_IMPORT_BYTES;
+use axum::http::header::{
+    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use data_encoding::BASE64;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use crate::budget::Charge;
+use crate::limits::{SOCKET_MESSAGE_TIME, SOCKET_PATIENCE};
+
+const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+/// The bits of a frame's first byte.
+const FINAL: u8 = 0x80;
+const CONTINUATION: u8 = 0;
+const BINARY: u8 = 2;
+const CLOSE: u8 = FINAL | 8;
+const PING: u8 = FINAL | 9;
+const PONG: u8 = FINAL | 10;
+/// The bit of a frame's second byte.
+const MASKED: u8 = 0x80;
+const CONTROL_BYTES: u64 = 125;
+/// Bytes that a client must read within [`SOCKET_PATIENCE`].
+const WRITE_BYTES: usize = 64 << 10;
+const CLOSED: &str = "the client closed the connection";
+
+pub(super) enum Frame {
+    Binary { bytes: Vec<u8>, _charge: Charge },
+    Ping,
+    Pong(Vec<u8>),
+}
+
+/// The answer to a client's handshake.
+pub(super) fn accept(headers: &HeaderMap) -> Result<Response, ApiError> {
+    let has = |name, value: &[u8]| {
+        headers.get(name).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(value))
+    };
+    let key = headers
+        .get(SEC_WEBSOCKET_KEY)
+        .filter(|_| has(UPGRADE, b"websocket") && has(SEC_WEBSOCKET_VERSION, b"13"))
+        .ok_or_else(|| invalid("this address is a WebSocket for automerge-repo"))?;
+    let proof = BASE64
+        .encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), KEY_SUFFIX].concat()).as_ref());
+    let headers = [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, &proof)];
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}
+
+async fn within<T>(
+    time: Duration,
+    work: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, ApiError> {
+    timeout(time, work).await.map_err(|_| too_slow())?.map_err(|_| invalid(CLOSED))
+}
+
+fn too_slow() -> ApiError {
+    ApiError::new(ErrorCode::Timeout, "the client is too slow")
+}
+
+pub(super) struct FrameReader<R> {
+    pub(super) input: R,
+    /// For answers to pings.
+    pub(super) out: mpsc::Sender<Frame>,
+}
+
+impl<R: AsyncRead + Unpin> FrameReader<R> {
+    /// Reads the next message, and grows `charge` to its size and a decoded copy.
+    pub(super) async fn message(&mut self, charge: &mut Charge) -> Result<Vec<u8>, ApiError> {
+        let (mut message, mut begun) = (Vec::new(), None::<Instant>);
+        loop {
+            let (first, len, mask) = within(SOCKET_PATIENCE, self.head()).await?;
+            let mask = mask.ok_or_else(|| invalid("a client must mask its frames"))?;
+            let spent = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
+            let left = SOCKET_MESSAGE_TIME.checked_sub(spent).ok_or_else(too_slow)?;
+            if matches!(first, PING | PONG | CLOSE) && len <= CONTROL_BYTES {
+                let mut payload = Vec::new();
+                within(left, self.payload(len, mask, &mut payload)).await?;
+                match first {
+                    PING => drop(self.out.try_send(Frame::Pong(payload))),
+                    PONG => {}
+                    _ => return Err(invalid(CLOSED)),
+                }
+                continue;
+            } else if first & !FINAL != begun.map_or(BINARY, |_| CONTINUATION) {
+                return Err(invalid("messages must be binary, without extensions"));
+            } else if len > (MAX_IMPORT_BYTES - message.len()) as u64 {
+                let text = format!("a message has at most {} MiB", MAX_IMPORT_BYTES >> 20);
+                return Err(ApiError::new(ErrorCode::TooLarge, text));
+            }
+            begun.get_or_insert_with(Instant::now);
+            charge.resize(2 * (message.len() as u64 + len))?;
+            within(left, self.payload(len, mask, &mut message)).await?;
+            if first & FINAL != 0 {
+                return Ok(message);
+            }
+        }
+    }
+
+    /// The first byte of a frame, its length and its mask.
+    async fn head(&mut self) -> std::io::Result<(u8, u64, Option<u32>)> {
+        let [first, second] = self.input.read_u16().await?.to_be_bytes();
+        let len = match second & !MASKED {
+            126 => self.input.read_u16().await?.into(),
+            127 => self.input.read_u64().await?,
+            short => short.into(),
+        };
+        let mask = if second & MASKED == 0 { None } else { Some(self.input.read_u32().await?) };
+        Ok((first, len, mask))
+    }
+
+    async fn payload(&mut self, len: u64, mask: u32, out: &mut Vec<u8>) -> std::io::Result<()> {
+        let (start, mask) = (out.len(), mask.to_be_bytes());
+        out.resize(start + len as usize, 0);
+        self.input.read_exact(&mut out[start..]).await?;
+        out[start..].iter_mut().enumerate().for_each(|(index, byte)| *byte ^= mask[index % 4]);
+        Ok(())
+    }
+}
+
+pub(super) struct FrameWriter<W> {
+    output: BufWriter<W>,
+    /// Whether a frame is incomplete, so that no other can follow.
+    is_writing: bool,
+}
+
+impl<W: AsyncWrite + Unpin> FrameWriter<W> {
+    pub(super) fn new(output: W) -> Self {
+        Self { output: BufWriter::new(output), is_writing: false }
+    }
+
+    pub(super) async fn write(&mut self, frame: Frame) -> Result<(), ApiError> {
+        match &frame {
+            Frame::Binary { bytes, .. } => self.frame(FINAL | BINARY, bytes).await,
+            Frame::Ping => self.frame(PING, &[]).await,
+            Frame::Pong(payload) => self.frame(PONG, payload).await,
+        }
+    }
+
+    /// Tells the client why its connection ends.
+    pub(super) async fn close(&mut self, why: &ApiError) -> Result<(), ApiError> {
+        let status: u16 = match why.code {
+            _ if why.message == CLOSED => 1000,
+            ErrorCode::TooLarge => 1009,
+            code if code.is_retryable() => 1013,
+            _ => 1008,
+        };
+        let reason = &why.message[..why.message.floor_char_boundary(CONTROL_BYTES as usize - 2)];
+        if !self.is_writing {
+            self.frame(CLOSE, &[&status.to_be_bytes(), reason.as_bytes()].concat()).await?;
+        }
+        within(SOCKET_PATIENCE, self.output.shutdown()).await
+    }
+
+    async fn frame(&mut self, first: u8, payload: &[u8]) -> Result<(), ApiError> {
+        let head = match payload.len() {
+            len @ ..126 => vec![first, len as u8],
+            len @ ..0x1_0000 => [[first, 126], (len as u16).to_be_bytes()].concat(),
+            len => [&[first, 127][..], &(len as u64).to_be_bytes()].concat(),
+        };
+        self.is_writing = true;
+        for piece in [&head[..]].into_iter().chain(payload.chunks(WRITE_BYTES)) {
+            within(SOCKET_PATIENCE, self.output.write_all(piece)).await?;
+        }
+        self.is_writing = false;
+        within(SOCKET_PATIENCE, self.output.flush()).await
+    }
+}

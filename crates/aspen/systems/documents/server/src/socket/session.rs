@@ -1,0 +1,262 @@
+//! The sync of one document with one client.
+//!
+//! The client's changes go to the leader and come back through the store. Automerge's sync protocol only sees
+//! the rest of each message, and the stored document.
+//!
+//! Invariants: the heads that a client hears are stored; `doc-unavailable` follows a linearizable read; during
+//! an outage the session waits, because a client takes a closed connection for an unavailable document.
+
+use core::future::pending;
+use core::time::Duration;
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+
+use aspen_api::kv::Consistency;
+use aspen_api::{ApiError, ErrorCode, Role};
+use aspen_documents::{DocumentId, IfAbsent, ImportDocument};
+use automerge::Automerge;
+use net_types::lock;
+use tokio::sync::{broadcast, mpsc, watch};
+use tokio::time::sleep;
+
+use super::Peer;
+use super::exchange::{Exchange, Step};
+use super::messages::{Incoming, Outgoing, SyncMessage};
+use crate::budget::Charge;
+use crate::library::Slot;
+use crate::limits::{MAX_EPHEMERAL_BYTES, SESSION_MEMORY, SOCKET_QUEUE};
+use crate::members::Ephemeral;
+use crate::presence::{self, Queued};
+use crate::rows::{IDS, not_found};
+
+/// The first and the longest pause while the cluster cannot answer.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// Time between two searches for a document that does not exist yet.
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) struct Session {
+    peer: Arc<Peer>,
+    id: DocumentId,
+    exchange: Arc<Mutex<Exchange>>,
+    charge: Charge,
+    /// The document, once it exists and the client may read it.
+    open: Option<Open>,
+    /// Whether the client has a copy, which it may offer as a new document.
+    has_copy: bool,
+}
+
+struct Open {
+    slot: Arc<Slot>,
+    changes: watch::Receiver<()>,
+    ephemeral: broadcast::Receiver<Queued>,
+    /// How fresh the next read must be.
+    consistency: Consistency,
+}
+
+impl Session {
+    pub(super) fn new(peer: Arc<Peer>, id: DocumentId) -> Result<Self, ApiError> {
+        let charge = peer.client.charge(SESSION_MEMORY as usize)?;
+        Ok(Self { peer, id, exchange: Arc::default(), charge, open: None, has_copy: false })
+    }
+
+    /// An error ends the connection.
+    pub(super) async fn run(
+        mut self,
+        mut inbox: mpsc::Receiver<Box<(Incoming, Charge)>>,
+    ) -> Result<Infallible, ApiError> {
+        let mut creations = self.peer.client.library.creations.subscribe();
+        loop {
+            let (mut messages, mut is_due) = (Vec::new(), false);
+            tokio::select! {
+                1.. = inbox.recv_many(&mut messages, SOCKET_QUEUE) => {}
+                news = self.news(&mut creations) => match news {
+                    Some(queued) => self.pass_on(&queued.0).await?,
+                    None => is_due = true,
+                },
+            }
+            for message in messages {
+                is_due |= Box::pin(self.receive(message.0)).await?;
+            }
+            if is_due {
+                Box::pin(self.sync()).await?;
+            }
+        }
+    }
+
+    /// Waits for an ephemeral message, or until the document has changed or appeared.
+    async fn news(&mut self, creations: &mut watch::Receiver<()>) -> Option<Queued> {
+        while let Some(open) = &mut self.open {
+            tokio::select! {
+                _ = open.changes.changed() => return None,
+                queued = open.ephemeral.recv() => if let Ok(queued) = queued { return Some(queued) },
+            }
+        }
+        let client = &self.peer.client;
+        while creations.changed().await.is_ok() {
+            let row = IDS
+                .get_with(&client.library.site.store, &self.id.to_string(), Consistency::Stale)
+                .await;
+            match row.map(|row| row.map(|row| row.value)) {
+                Ok(Some(row)) if !row.is_removed && client.may(Role::Read, &row.name) => {
+                    return None;
+                }
+                Ok(_) => {}
+                Err(_) => creations.mark_changed(),
+            }
+            sleep(SEARCH_PAUSE).await;
+        }
+        pending().await
+    }
+
+    fn message(&self, kind: &'static str) -> Outgoing<'_> {
+        Outgoing { document_id: Some(self.id.to_string()), ..self.peer.message(kind) }
+    }
+
+    async fn pass_on(&self, it: &Ephemeral) -> Result<(), ApiError> {
+        if it.id != self.id || it.sender == self.peer.id {
+            return Ok(());
+        }
+        let (session_id, count, data) = (Some(&*it.session), Some(it.count), Some(it.data.clone()));
+        self.peer
+            .send(Outgoing {
+                sender_id: &it.sender,
+                session_id,
+                count,
+                data,
+                ..self.message("ephemeral")
+            })
+            .await
+    }
+
+    /// Returns whether the message needs an answer.
+    async fn receive(&mut self, message: Incoming) -> Result<bool, ApiError> {
+        let Incoming { kind, sender_id: sender, session_id: session, count, data, .. } = message;
+        let (library, team) = (&self.peer.client.library, self.peer.client.caller.team.clone());
+        if kind == "ephemeral" {
+            if let Some(open) = self.open.as_ref().filter(|_| data.len() <= MAX_EPHEMERAL_BYTES) {
+                let (member, name, id) =
+                    (library.site.member.id().0, open.slot.name.clone(), self.id);
+                presence::publish(
+                    library,
+                    Ephemeral { member, team, name, id, sender, session, count, data },
+                );
+            }
+            return Ok(false);
+        }
+        match library.compute(&team, move || SyncMessage::decode(&data)).await {
+            Ok(message) => {
+                self.has_copy = !message.rest.heads.is_empty();
+                lock(&self.exchange).receive(message);
+            }
+            Err(error) if error.code == ErrorCode::TooLarge => self.reject(&error).await?,
+            Err(error) => return Err(error),
+        }
+        self.charge.resize(lock(&self.exchange).memory()).map(|()| true)
+    }
+
+    /// Takes no more changes of this document. The client still gets changes, and keeps its other documents.
+    async fn reject(&self, error: &ApiError) -> Result<(), ApiError> {
+        if !core::mem::replace(&mut lock(&self.exchange).state.read_only, true) {
+            tracing::info!(id = %self.id, error = ?error.message, "rejected an editor's changes");
+        }
+        self.peer.send(Outgoing { message: Some(&error.message), ..self.message("error") }).await
+    }
+
+    /// Stores what the client has sent, and sends what it lacks.
+    async fn sync(&mut self) -> Result<(), ApiError> {
+        let mut pause = PAUSES.0;
+        let data = loop {
+            // A slow reader gets one message for all that has happened meanwhile.
+            drop(self.peer.out.reserve().await);
+            match self.advance().await {
+                Ok(Step::Store(..)) => {}
+                Ok(Step::Send(data)) => break Some(data),
+                Ok(Step::Rest) => return Ok(()),
+                Err(error) if error.code == ErrorCode::NotFound => {
+                    lock(&self.exchange).reset();
+                    self.open = None;
+                    break None;
+                }
+                Err(error) if error.code.is_retryable() => {
+                    tracing::debug!(id = %self.id, %error, "cannot sync a document; retrying");
+                    sleep(pause).await;
+                    pause = PAUSES.1.min(2 * pause);
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        self.charge.resize(lock(&self.exchange).memory())?;
+        let kind = if data.is_some() { "sync" } else { "doc-unavailable" };
+        self.peer.send(Outgoing { data, ..self.message(kind) }).await
+    }
+
+    /// Returns the document's name, and opens the document if it exists. To a client without the right, an
+    /// existing document looks like an absent one.
+    async fn find(&mut self) -> Result<String, ApiError> {
+        if let Some(open) = &self.open {
+            return Ok(open.slot.name.clone());
+        }
+        let (client, id) = (&self.peer.client, self.id.to_string());
+        let Some(row) = IDS.get(&client.library.site.store, &id).await?.map(|row| row.value) else {
+            let name = format!("{}{id}", client.prefix);
+            let may_create =
+                client.may(Role::Write, &name) && !lock(&self.exchange).state.read_only;
+            return if self.has_copy && may_create { Ok(name) } else { Err(not_found(&id)) };
+        };
+        if row.is_removed || !client.may(Role::Read, &row.name) {
+            return Err(not_found(&id));
+        }
+        lock(&self.exchange).state.read_only |= !client.may(Role::Write, &row.name);
+        let slot = client.library.slot(&row.name)?;
+        let (changes, ephemeral) = (slot.changes.subscribe(), slot.ephemeral.subscribe());
+        self.open = Some(Open { slot, changes, ephemeral, consistency: Consistency::Linearizable });
+        Ok(row.name)
+    }
+
+    /// Takes one step of the protocol, and stores the changes that are ready.
+    async fn advance(&mut self) -> Result<Step, ApiError> {
+        let (name, id, exchange) = (self.find().await?, self.id, self.exchange.clone());
+        let (library, team) = (&self.peer.client.library, &self.peer.client.caller.team);
+        let step = move |doc: &mut Automerge| lock(&exchange).step(doc);
+        let (step, if_absent) = match &mut self.open {
+            None => (
+                library.compute(team, move || step(&mut Automerge::new())).await?,
+                IfAbsent::Create,
+            ),
+            Some(open) => {
+                open.changes.mark_unchanged();
+                let read = library.read(&open.slot, open.consistency, move |it| {
+                    match it.row.about.id == id {
+                        true => step(&mut it.doc),
+                        false => Err(not_found(&id.url())),
+                    }
+                });
+                let step = read.await?;
+                open.consistency = Consistency::Stale;
+                (step, IfAbsent::Fail)
+            }
+        };
+        if let Step::Store(count, bytes) = &step {
+            self.peer.client.check_token().await?;
+            let import = ImportDocument {
+                name,
+                id: Some(id),
+                if_absent,
+                staged: None,
+                bytes: bytes.clone(),
+            };
+            match library.forward(team, import).await {
+                Ok(_) => drop(lock(&self.exchange).waiting.drain(..count)),
+                Err(error) if error.code.is_retryable() || error.code == ErrorCode::NotFound => {
+                    return Err(error);
+                }
+                Err(error) => self.reject(&error).await?,
+            }
+            if let Some(open) = &self.open {
+                open.slot.is_behind.store(true, SeqCst);
+            }
+        }
+        Ok(step)
+    }
+}

@@ -1,0 +1,95 @@
+//! The protocol of automerge-repo, on a connection in memory.
+
+use automerge::ChangeHash;
+use automerge::sync::{Message, MessageVersion};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+use super::*;
+use crate::socket::Client;
+use crate::socket::messages::{Incoming, Outgoing};
+
+struct Editor(DuplexStream);
+
+impl Editor {
+    async fn join(node: &Node) -> Self {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(
+            Client::new(node.library.clone(), None, "prefix=new%2F").await.unwrap().serve(far),
+        );
+        let mut editor = Self(near);
+        assert_eq!(editor.ask(Outgoing { kind: "join", ..Outgoing::default() }).await.kind, "peer");
+        editor
+    }
+
+    /// Sends a message in fragments with pongs between them, and reads the next message.
+    async fn ask(&mut self, message: Outgoing<'_>) -> Incoming {
+        let frame =
+            |first, bytes: &[u8]| [&[first, 0x80 | bytes.len() as u8, 0, 0, 0, 0], bytes].concat();
+        let bytes = message.encode();
+        let middle =
+            bytes.chunks(100).flat_map(|piece| [frame(0, piece), frame(0x8a, b"")].concat());
+        self.0
+            .write_all(&[frame(2, b""), middle.collect(), frame(0x80, b"")].concat())
+            .await
+            .unwrap();
+        loop {
+            let [first, len] = self.0.read_u16().await.unwrap().to_be_bytes();
+            let len = if len == 126 { self.0.read_u16().await.unwrap() } else { len.into() };
+            let mut bytes = vec![0; len.into()];
+            self.0.read_exact(&mut bytes).await.unwrap();
+            if first == 0x82 {
+                return Incoming::decode(&bytes).unwrap();
+            }
+        }
+    }
+
+    /// The answer, unless the document is unavailable.
+    async fn sync(
+        &mut self,
+        id: DocumentId,
+        heads: Vec<ChangeHash>,
+        change: Vec<u8>,
+    ) -> Option<Message> {
+        let (need, have, flags) = Default::default();
+        let message = Message {
+            heads,
+            need,
+            have,
+            changes: change.into(),
+            flags,
+            version: MessageVersion::V1,
+        };
+        let (document_id, data) = (Some(id.to_string()), Some(message.encode().into()));
+        let answer =
+            self.ask(Outgoing { kind: "sync", document_id, data, ..Outgoing::default() }).await;
+        (answer.kind != "doc-unavailable").then(|| Message::decode(&answer.data).unwrap())
+    }
+}
+
+#[tokio::test]
+async fn a_change_waits_for_its_dependency_and_a_removed_document_stays_removed() {
+    let (node, mut doc, id) = (Node::start().await, AutoCommit::new(), DocumentId([1; 16]));
+    let (mut editor, name) = (Editor::join(&node).await, format!("new/{id}"));
+    assert_eq!(editor.sync(id, vec![], vec![]).await, None);
+    let (first, missing, second) = (change(&mut doc, "x"), doc.get_heads(), change(&mut doc, "y"));
+    let answer = editor.sync(id, doc.get_heads(), second).await.unwrap();
+    assert_eq!((answer.heads, answer.need), (vec![], missing));
+    assert_eq!(editor.sync(id, doc.get_heads(), first).await.unwrap().heads, doc.get_heads());
+    assert_eq!(node.get(&name, "").await.unwrap(), r#"{"x":1,"y":1}"#);
+    node.ask(RemoveDocument { name }).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(editor.sync(id, doc.get_heads(), doc.save()).await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_huge_frame_or_silence_ends_the_connection() {
+    let node = Node::start().await;
+    tokio::time::pause();
+    for (sent, why) in [([&[0x82][..], &[0xff; 13]].concat(), "20 MiB"), (vec![], "too slow")] {
+        let (Editor(mut stream), mut heard) = (Editor::join(&node).await, Vec::new());
+        stream.write_all(&sent).await.unwrap();
+        stream.read_to_end(&mut heard).await.unwrap();
+        assert!(heard.ends_with(why.as_bytes()));
+    }
+}

@@ -1,0 +1,274 @@
+//! Changes of documents, on the leader.
+//!
+//! Invariants: a change is stored only after Automerge has applied it to the stored version, with all its
+//! dependencies; a snapshot replaces segments only after it was loaded again; an import that adds nothing
+//! writes nothing.
+
+use std::sync::Arc;
+
+use aspen_api::kv::Consistency::Linearizable;
+use aspen_api::kv::Lifetime;
+use aspen_api::team::{self, TeamName};
+use aspen_api::{ApiError, ErrorCode, RequestId};
+use aspen_documents::{Document, DocumentId, ImportDocument, StageDocument};
+use aspen_table::{Hex, Txn};
+use automerge::Automerge;
+use bytes::Bytes;
+use net_types::lock;
+use tokio::sync::oneshot;
+
+use crate::advance::{advance, apply, snapshot};
+use crate::budget::Team;
+use crate::library::{Library, Loaded, Slot};
+use crate::limits::{COMPACTION_SEGMENTS, PIECE_LIFETIME};
+use crate::measure::{Chunk, Size, malformed};
+use crate::members::ForwardImport;
+use crate::rows::{
+    DOCUMENTS, DocumentRow, IDS, IdRow, PIECES, Piece, SEGMENTS, Segment, try_again,
+};
+
+/// Work that adds changes to the document with an id.
+pub(crate) type Edit = Box<dyn FnOnce(&mut Automerge, DocumentId) -> Result<(), ApiError> + Send>;
+
+/// An import that waits for its commit.
+pub(crate) struct Merge {
+    id: Option<DocumentId>,
+    chunks: Arc<[Chunk]>,
+    size: Size,
+    answer: oneshot::Sender<Result<Document, ApiError>>,
+}
+
+/// A document that is to be created.
+pub(crate) struct New {
+    pub(crate) name: String,
+    pub(crate) id: Option<DocumentId>,
+    pub(crate) team: Team,
+    /// Whether a removed document may have had the name and the id.
+    pub(crate) may_restore: bool,
+}
+
+fn conflict(text: String) -> ApiError {
+    ApiError::new(ErrorCode::Conflict, text)
+}
+
+/// Takes the name and the id for a new document.
+async fn claim(txn: &Txn, about: &Document, may_restore: bool) -> Result<(), ApiError> {
+    let (name, id) = (&about.name, about.id.to_string());
+    txn.load(vec![DOCUMENTS.key(name)?, IDS.key(&id)?]).await?;
+    if txn.get(&DOCUMENTS, name).await?.is_some() {
+        return Err(conflict(format!("the document {name} exists already")));
+    }
+    if txn.get(&IDS, &id).await?.is_some_and(|owner| owner.name != *name || !may_restore) {
+        return Err(conflict(format!(
+            "{} belongs to another document, or to a removed one",
+            about.id.url()
+        )));
+    }
+    txn.set(&IDS, &id, &IdRow { name: name.clone(), is_removed: false });
+    Ok(())
+}
+
+impl Library {
+    /// Sends an import of any size to the leader, which may be this member.
+    pub(crate) async fn forward(
+        &self,
+        team: &Team,
+        mut import: ImportDocument,
+    ) -> Result<Document, ApiError> {
+        let _turn = self.forwards.wait(team).await;
+        // A retry replaces the pieces of the first attempt.
+        let mut upload = [0; 8];
+        blake3::Hasher::new().update(&import.bytes).finalize_xof().fill(&mut upload);
+        let send = Box::pin(async {
+            for piece in import.split(u64::from_le_bytes(upload))? {
+                self.stage(piece).await?;
+            }
+            self.site.others.ask(&ForwardImport { team: team.clone(), import }).await
+        });
+        team::scope(team.as_deref().map(TeamName::new), send).await
+    }
+
+    pub(crate) async fn stage(&self, piece: StageDocument) -> Result<(), ApiError> {
+        let StageDocument { name, upload, index, bytes } = piece;
+        let txn = self.site.transactor().begin();
+        let lifetime = Lifetime::Ttl { ttl_ms: PIECE_LIFETIME.as_millis() as u64 };
+        txn.set_with_lifetime(
+            &PIECES,
+            &(name, Hex(upload), Hex(index)),
+            &Piece { index, bytes },
+            lifetime,
+        );
+        txn.commit().await.map(drop)
+    }
+
+    pub(crate) async fn create(
+        &self,
+        request: Option<RequestId>,
+        new: New,
+        edit: Edit,
+    ) -> Result<Document, ApiError> {
+        let New { name, id, team, may_restore } = new;
+        let id = id.unwrap_or_else(|| DocumentId::from_random(rand::random()));
+        let (now, first) = (self.site.member.wall().0, rand::random::<u64>() >> 1);
+        let (heads, changes, bytes, size) = Default::default();
+        let about =
+            Document { name, id, heads, changes, bytes, created_at_ms: now, updated_at_ms: now };
+        let mut row = DocumentRow { about, team: team.clone(), first, next: first, size };
+        let build = move || Ok((advance(&mut Automerge::new(), &mut row, edit)?, row));
+        let (bytes, row) = self.compute(&team, build).await?;
+        let bytes = bytes.ok_or_else(|| malformed("it has no changes"))?;
+        let about = &row.about;
+        self.store(request, &row, (first, bytes), |txn| async move {
+            claim(&txn, about, may_restore).await
+        })
+        .await
+    }
+
+    /// Writes a document's row and one segment, in the shares of its team. `prepare` adds the conditions.
+    async fn store<F: Future<Output = Result<(), ApiError>>>(
+        &self,
+        request: Option<RequestId>,
+        row: &DocumentRow,
+        (number, bytes): (u64, Bytes),
+        prepare: impl Fn(Txn) -> F,
+    ) -> Result<Document, ApiError> {
+        let (segment, hold) = Segment::of(&self.site, &row.team, bytes).await?;
+        let update = Box::pin(self.site.update(request, |txn| {
+            let (prepared, segment) = (prepare(txn.clone()), &segment);
+            async move {
+                prepared.await?;
+                txn.set(&SEGMENTS, &row.segment_key(number), segment);
+                txn.set(&DOCUMENTS, &row.about.name, row);
+                Ok(row.about.clone())
+            }
+        }));
+        let about = team::scope(row.team.as_deref().map(TeamName::new), update).await?;
+        hold.end().await;
+        Ok(about)
+    }
+
+    /// Stores a loaded document's row, unless another leader has written it. Its segments began at `first`.
+    async fn store_loaded(
+        &self,
+        request: Option<RequestId>,
+        Loaded { row, revision, .. }: &Loaded,
+        first: u64,
+        segment: (u64, Bytes),
+    ) -> Result<Document, ApiError> {
+        let attempt = std::sync::OnceLock::new();
+        let prepare = |txn: Txn| {
+            txn.expect(&DOCUMENTS, &row.about.name, *revision);
+            row.delete_segments(&txn, first..row.first);
+            // A second attempt would expect the same revision.
+            core::future::ready(
+                attempt.set(()).map_err(|()| try_again("another change came first")),
+            )
+        };
+        self.store(request, row, segment, prepare).await
+    }
+
+    /// Edits a document and stores the result. `place` is the locked content of the slot.
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        slot: &Arc<Slot>,
+        place: &mut Option<Box<Loaded>>,
+        request: Option<RequestId>,
+        edit: Edit,
+    ) -> Result<Document, ApiError> {
+        let mut loaded = self.refresh(slot, place.take(), Linearizable).await?;
+        let DocumentRow { team, first, next, .. } = loaded.row.clone();
+        let work = move || Ok((advance(&mut loaded.doc, &mut loaded.row, edit)?, loaded));
+        let (segment, mut loaded) = self.compute(&team, work).await?;
+        let Some(segment) = segment else { return Ok(place.insert(loaded).row.about.clone()) };
+        self.reserve(&mut loaded.charge, loaded.row.size.memory())?;
+        loaded.row.about.updated_at_ms = self.site.member.wall().0;
+        let about = self.store_loaded(request, &loaded, first, (next, segment)).await?;
+        // A repeated request gets its first reply, and stores nothing.
+        if about == loaded.row.about {
+            if (loaded.row.next - loaded.row.first).is_multiple_of(COMPACTION_SEGMENTS) {
+                self.compact_later(slot.clone());
+            }
+            *place = Some(loaded);
+        }
+        Ok(about)
+    }
+
+    /// Merges chunks into a document, in one commit with the imports that wait beside them. Do not cancel it.
+    pub(crate) async fn merge(
+        self: &Arc<Self>,
+        slot: &Arc<Slot>,
+        id: Option<DocumentId>,
+        (chunks, size): (Arc<[Chunk]>, Size),
+    ) -> Result<Document, ApiError> {
+        let (answer, answered) = oneshot::channel();
+        let is_first = {
+            let mut merges = lock(&slot.merges);
+            merges.push(Merge { id, chunks, size, answer });
+            merges.len() == 1
+        };
+        if is_first {
+            let place = &mut *slot.loaded.lock().await;
+            let group = core::mem::take(&mut *lock(&slot.merges));
+            let result = self.change(slot, place, None, merge_all(&group)).await;
+            // One bad import must not fail the others.
+            let is_mixed =
+                group.len() > 1 && result.as_ref().is_err_and(|error| !error.code.is_retryable());
+            for merge in group {
+                let result = match is_mixed {
+                    true => {
+                        self.change(slot, place, None, merge_all(core::slice::from_ref(&merge)))
+                            .await
+                    }
+                    false => result.clone(),
+                };
+                let _ = merge.answer.send(result);
+            }
+        }
+        answered.await.map_err(|_| try_again("the node stops"))?
+    }
+
+    fn compact_later(self: &Arc<Self>, slot: Arc<Slot>) {
+        let library = self.clone();
+        self.site.pool.spawn(async move {
+            if let Err(error) = library.compact(&slot).await {
+                tracing::info!(%error, document = slot.name, "cannot store a snapshot; a later change retries");
+            }
+        });
+    }
+
+    /// Replaces the present segments with a snapshot. Editors continue while a copy is saved.
+    pub(crate) async fn compact(&self, slot: &Slot) -> Result<(), ApiError> {
+        let (copy, old) =
+            self.read(slot, Linearizable, |it| Ok((it.doc.clone(), it.row.clone()))).await?;
+        let mut charge = self.memory.empty(&old.team);
+        self.reserve(&mut charge, old.size.memory())?;
+        let bytes = self.compute(&old.team, move || snapshot(&copy)).await?;
+        let mut place = slot.loaded.lock().await;
+        let mut loaded = self.refresh(slot, place.take(), Linearizable).await?;
+        if loaded.row.first == old.first {
+            loaded.row.first = old.next - 1;
+            loaded.row.about.bytes = loaded.row.about.bytes - old.about.bytes + bytes.len() as u64;
+            self.store_loaded(None, &loaded, old.first, (old.next - 1, bytes)).await?;
+        }
+        *place = Some(loaded);
+        Ok(())
+    }
+}
+
+fn merge_all(group: &[Merge]) -> Edit {
+    let group: Vec<_> = group.iter().map(|it| (it.id, it.size, it.chunks.clone())).collect();
+    Box::new(move |doc, own| {
+        let mut sum = Size::default();
+        for (id, size, _) in &group {
+            sum.add(*size)?;
+            if let Some(id) = id.filter(|id| *id != own) {
+                return Err(conflict(format!(
+                    "the document of this name is {}, not {}",
+                    own.url(),
+                    id.url()
+                )));
+            }
+        }
+        apply(doc, group.iter().flat_map(|(.., chunks)| chunks.iter()))
+    })
+}

@@ -1,0 +1,227 @@
+// The drills of `clients`.
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { createHash, randomBytes } from "node:crypto";
+import fs from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as A from "@automerge/automerge";
+import { generateAutomergeUrl } from "@automerge/automerge-repo";
+import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
+import esbuild from "esbuild";
+import { chromium } from "playwright-core";
+import { Raw, address, cli, connect, folder, form, kill, leader, log, metric, node, peakMiB, start, token, until } from "./cluster.js";
+
+await form();
+const writer = await token("doc-write:team/");
+const repos = [];
+const create = async (name, content = {}) => (await cli("doc", "create", name, JSON.stringify(content))).url;
+const get = async (...words) => (await cli("doc", "get", ...words)).value;
+const find = async (n, url, shown) => (await editor(n, shown)).find(url);
+const hasHeads = (doc) => (message) => A.decodeSyncMessage(message.data).heads.includes(A.getHeads(doc)[0]);
+const goOffline = (repo) => repo.networkSubsystem.adapters.filter((it) => it.socket).forEach((it) => it.disconnect());
+const goOnline = (repo, n) => repo.networkSubsystem.addNetworkAdapter(new WebSocketClientAdapter(address(n, writer)));
+const closeAll = () => repos.splice(0).forEach(goOffline);
+
+async function editor(n, shown = writer) {
+  const repo = await connect(address(n, shown));
+  repos.push(repo);
+  return repo;
+}
+
+const drills = {
+  async "two editors, one offline, and a killed leader"() {
+    const [url, doomed] = [await create("team/notes", { text: "middle" }), await until("a leader", leader)];
+    const [ann, bob] = await Promise.all([1, 2, 3].filter((n) => n !== doomed).map((n) => editor(n)));
+    const [hers, his] = [await ann.find(url), await bob.find(url)];
+    goOffline(bob);
+    his.change((doc) => A.splice(doc, ["text"], 6, 0, " end"));
+    await kill(doomed);
+    hers.change((doc) => A.splice(doc, ["text"], 0, 0, "start "));
+    await until("her edit", async () => (await get("team/notes", "text")) === "start middle");
+    await start(doomed);
+    goOnline(bob, doomed);
+    await until("both edits", () => [hers, his].every((it) => it.doc().text === "start middle end"));
+    await cli("doc", "set", "team/notes", "title", "Plan");
+    await until("the title", () => his.doc().title === "Plan");
+  },
+
+  async "the example in Chromium, from another origin"() {
+    const pages = await esbuild.context({});
+    const { port } = await pages.serve({ servedir: "dist", host: "127.0.0.1", port: 0 });
+    const browser = await chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
+    const [ann, bob] = [await browser.newPage(), await browser.newPage()];
+    const shows = (page, text) => until(text, async () => (await page.inputValue("textarea")) === text);
+    for (const page of [ann, bob]) page.on("pageerror", console.error);
+    await ann.goto(`http://127.0.0.1:${port}/#token=${writer}&node=${node(1)}`);
+    await ann.fill("textarea", "middle");
+    const url = new URLSearchParams(new URL(ann.url()).hash).get("doc");
+    await bob.goto(`http://127.0.0.1:${port}/#token=${writer}&node=${node(2)}&doc=${url}`);
+    await shows(bob, "middle");
+    await kill(2);
+    await bob.getByText("offline").waitFor();
+    await bob.fill("textarea", "middle end");
+    await ann.fill("textarea", "start middle");
+    await start(2);
+    for (const page of [ann, bob]) await shows(page, "start middle end");
+    assert.equal(await get(url.replace("automerge:", "team/"), "text"), "start middle end");
+    await Promise.all([browser.close(), pages.dispose()]);
+  },
+
+  async "busy editors at all members, through snapshots"() {
+    const url = await create("team/busy", { text: "" });
+    const handles = await Promise.all([1, 2, 3, 1, 2, 3].map((n) => find(n, url)));
+    await Promise.all(handles.map(async (handle, index) => {
+      for (let edit = 0; edit < 300; edit++, await sleep(Math.random() * 200)) {
+        handle.change((doc) => A.splice(doc, ["text"], doc.text.length >> 1, 0, `${index}`));
+      }
+    }));
+    await until("all edits", () => handles.every((it) => it.doc().text.length === 1800));
+    assert.equal(await get("team/busy", "text"), handles[0].doc().text);
+  },
+
+  async "all types of values pass the node's checks"() {
+    const url = await create("team/types");
+    const [hers, his] = [await find(1, url), await find(2, url)];
+    for (const edit of [
+      (doc) => Object.assign(doc, { text: "a😀bcd", count: new A.Counter(1), list: [1.5, null, new Date(5), Uint8Array.of(1)] }),
+      (doc) => A.mark(doc, ["text"], { start: 0, end: 3, expand: "both" }, "bold", true),
+      (doc) => A.splitBlock(doc, ["text"], 4, { type: new A.ImmutableString("paragraph") }),
+      (doc) => (doc.count.increment(2), doc.list.shift(), A.unmark(doc, ["text"], { start: 0, end: 1 }, "bold")),
+    ]) {
+      hers.change(edit);
+      await until("the edit", () => `${his.heads()}` === `${hers.heads()}`);
+    }
+    assert.deepEqual(await get("team/types"), { text: "a😀b\ufffccd", count: 3, list: [null, 5, "AQ=="] });
+  },
+
+  async "ephemeral messages reach all members"() {
+    const [url, heard] = [await create("team/cursors"), new Set()];
+    const [sender, ...others] = await Promise.all([2, 1, 2, 3].map((n) => find(n, url)));
+    others.forEach((it, index) => it.on("ephemeral-message", ({ message }) => message.at === 7 && heard.add(index)));
+    await until("the cursor", () => (sender.broadcast({ at: 7 }), heard.size === 3));
+  },
+
+  async "rights: a reader, a neighbour, and tokens that end"() {
+    const [url, reader, forged] = [await create("team/rules"), await token("doc-read:team/"), A.from({ forged: true })];
+    const raw = await Raw.open(2, reader);
+    raw.sync(url, A.getHeads(forged), A.getAllChanges(forged));
+    assert(!hasHeads(forged)(await raw.next("sync")));
+    raw.sync(generateAutomergeUrl(), A.getHeads(forged), A.getAllChanges(forged));
+    await raw.next("doc-unavailable");
+    const handle = await find(3, url, reader);
+    handle.change((doc) => (doc.forged = true));
+    await cli("doc", "set", "team/rules", "real", "true");
+    await until("the real change", () => handle.doc().real);
+    assert.deepEqual(await get("team/rules"), { real: true });
+    await assert.rejects(find(1, url, await token("doc-write:other/")), /unavailable/);
+    await assert.rejects(Raw.open(1, `${writer}&prefix=other/`), /403/);
+    closeAll();
+    await cli("token", "revoke", reader);
+    await until("the revocation", () => raw.closed === 1008);
+    const brief = await Raw.open(3, await token("doc-read:", "--expires-in", "10s"));
+    await until("the expiry", () => brief.closed === 1008);
+  },
+
+  async "a node is killed after each confirmation"() {
+    const url = await create("team/kills");
+    for (let round = 0; round < 6; round++) {
+      const [n, doc] = [round % 2 ? await until("a leader", leader) : 1 + round / 2, A.from({ [round]: true })];
+      const raw = await Raw.open(n, writer);
+      raw.sync(url, A.getHeads(doc), A.getAllChanges(doc));
+      await new Promise((done) => (raw.onMessage = (message) => hasHeads(doc)(message) && done()));
+      await kill(n);
+      assert.equal(Object.keys((await find((n % 3) + 1, url)).doc()).length, round + 1);
+      closeAll();
+      await start(n);
+    }
+  },
+
+  async "created on one node, found on another at once"() {
+    const [raw, repo] = [await Raw.open(1, writer), await editor(2)];
+    for (let round = 0; round < 50; round++) {
+      const [url, doc] = [generateAutomergeUrl(), A.from({ round })];
+      raw.sync(url, A.getHeads(doc), [A.save(doc)]);
+      await new Promise((done) => (raw.onMessage = (message) => hasHeads(doc)(message) && done()));
+      assert.equal((await repo.find(url)).doc().round, round);
+    }
+    raw.socket.close();
+  },
+
+  async "an outage makes no document unavailable"() {
+    const [url, raw] = [await create("team/outage"), await Raw.open(1, writer)];
+    await Promise.all([kill(2), kill(3)]);
+    for (const wanted of [url, generateAutomergeUrl()]) raw.sync(wanted);
+    await sleep(15_000);
+    assert.deepEqual([raw.heard, raw.closed], [[], undefined]);
+    await Promise.all([start(2), start(3)]);
+    await until("both answers", () => `${raw.heard.map((it) => it.type).sort()}` === "doc-unavailable,sync");
+  },
+
+  async "a removed document stays removed"() {
+    const [url, doc, raw] = [generateAutomergeUrl(), A.from({ a: 1 }), await Raw.open(3, writer)];
+    raw.sync(url, A.getHeads(doc), [A.save(doc)]);
+    await raw.next("sync", hasHeads(doc));
+    await cli("doc", "rm", url.replace("automerge:", "team/"));
+    await raw.next("doc-unavailable");
+    raw.sync(url, A.getHeads(doc), [A.save(doc)]);
+    await raw.next("doc-unavailable");
+  },
+
+  async "a large document of almost 16 MiB"() {
+    const [url, raw] = [generateAutomergeUrl(), await Raw.open(((await until("a leader", leader)) % 3) + 1, writer)];
+    let doc = A.from({ bytes: new Uint8Array(randomBytes((16 << 20) - 20_000)) });
+    raw.sync(url, A.getHeads(doc), [A.save(doc)]);
+    await raw.next("sync", hasHeads(doc));
+    await cli("doc", "export", url.replace("automerge:", "team/"), `${folder}/large`);
+    assert.deepEqual(A.getHeads(A.load(fs.readFileSync(`${folder}/large`))), A.getHeads(doc));
+    const copy = await cli("doc", "import", "team/large", `${folder}/large`);
+    assert.deepEqual(A.getHeads((await find(3, copy.url)).doc()), A.getHeads(doc));
+    doc = A.change(doc, (it) => (it.more = new Uint8Array(randomBytes(30_000))));
+    raw.sync(url, A.getHeads(doc), [A.getLastLocalChange(doc)]);
+    assert.match((await raw.next("error")).message, /16 MiB/);
+  },
+
+  async "a hostile document"() {
+    // A change whose column of actions is one run of 2^35 entries.
+    const body = [0, 1, 7, 1, 1, 0, 0, 0, 1, 66, 7, 0x80, 0x80, 0x80, 0x80, 0x80, 1, 1];
+    const typed = Buffer.from([1, body.length, ...body]);
+    const bomb = Buffer.concat([Buffer.from("856f4a83", "hex"), createHash("sha256").update(typed).digest().subarray(0, 4), typed]);
+    const [url, raw] = [await create("team/target"), await Raw.open(2, writer)];
+    raw.sync(url, [], [bomb]);
+    assert.match((await raw.next("error")).message, /memory/);
+    raw.socket.send(Buffer.concat([Buffer.from("a16161", "hex"), Buffer.alloc(1 << 20, 0x81)]));
+    await until("the end after nested lists", () => raw.closed);
+    assert.deepEqual((await find(2, url)).doc(), {});
+  },
+
+  async "many documents, which leave memory"() {
+    const [count, doc] = [Number(process.env.DOCUMENTS ?? 100_000), A.from({ text: "a small document" })];
+    const [heads, saved] = [A.getHeads(doc), A.save(doc)];
+    for (let made = 0; made < count; made += 500) {
+      const raw = await Raw.open((made % 3) + 1, `${writer}&prefix=team/many/`);
+      for (let index = 0; index < 500; index++) raw.sync(generateAutomergeUrl(), heads, [saved]);
+      await until("the documents", () => raw.heard.length >= 500);
+      raw.socket.close();
+    }
+    assert.equal((await cli("doc", "ls", "team/many/")).count, Math.ceil(count / 500) * 500);
+    console.log(`  peak memory of the nodes: ${[1, 2, 3].map(peakMiB).join(", ")} MiB`);
+    for (const n of [1, 2, 3]) {
+      assert(peakMiB(n) < 1536);
+      await until("no loaded document", async () => (await sleep(1000), !(await metric(n, "aspen_documents_loaded_bytes"))));
+    }
+  },
+};
+
+const chosen = Object.entries(drills).filter(([name]) => new RegExp(process.argv[2] ?? "").test(name));
+assert(chosen.length, "no drill has this name");
+for (const [name, drill] of chosen) {
+  console.log(name);
+  await drill().catch((error) => {
+    for (const n of [1, 2, 3]) console.error(`node ${n}:\n${log(n).slice(-1000)}`);
+    throw error;
+  });
+  closeAll();
+}
+for (const n of [1, 2, 3]) assert(!log(n).includes(writer) && !log(n).includes("panicked"), log(n));
+console.log("all drills passed");
+process.exit(0);

@@ -1,0 +1,19 @@
+# Federation: a drill has one cluster, so it follows itself, over a real session. A round counts once its key has
+# arrived under the other prefix.
+RIGHTS="full:shared/ read:followed/"
+
+prepare() {
+    aspen-cli federation share --keys shared/ --with itself |
+        aspen-cli federation follow - --as itself --under followed/
+}
+
+write() {
+    aspen-cli kv set "shared/$SAMPLE" "$SAMPLE" >/dev/null
+    for _ in {1..20}; do
+        aspen-cli kv get "followed/shared/$SAMPLE" 2>/dev/null && return || [ $? = 3 ]
+        sleep 0.25
+    done
+    return 1
+}
+
+check() { aspen-cli --json kv get -v "followed/shared/$SAMPLE" | sed '/"origin":"itself"/!d'; }

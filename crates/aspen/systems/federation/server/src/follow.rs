@@ -1,0 +1,224 @@
+//! The leader's task for each source: it connects, follows, and begins again after any failure.
+
+use std::sync::Arc;
+
+use aspen_api::team::{self, TeamName};
+use aspen_api::{ApiError, Key, Revision};
+use aspen_blobs::Hold;
+use aspen_federation::{Item, ItemKind};
+use aspen_part::{Reference, Site};
+use aspen_table::Only;
+use futures_util::future::join_all;
+use net_types::lock;
+use tokio::time::{sleep, timeout};
+
+use crate::keys::{Keys, Remote};
+use crate::limits::{DIAL_TIME, FIRST_RETRY, PAGE_KEYS, SAVE_INTERVAL, STEP_KEYS, WAIT};
+use crate::link::Link;
+use crate::mirror::Mirror;
+use crate::progress::Progress;
+use crate::protocol::{Entry, Page, Question, Read, Welcome, unavailable};
+use crate::rows::{
+    self, CLAIMS, CONFLICTS, HEARD, Heard, IDENTITY, Identity, POSITIONS, SOURCES, SourceRow,
+};
+use crate::service::Federation;
+use crate::{Result, files, serve, things};
+
+/// Follows all sources. A change of any source starts all again, since their priorities depend on each other.
+pub(crate) async fn all(federation: Arc<Federation>) {
+    let store = &federation.site.store;
+    let mut watch = SOURCES.watch(store);
+    watch.changed().await;
+    loop {
+        let Ok(sources) = rows::sources(store, None).await else {
+            sleep(FIRST_RETRY).await;
+            continue;
+        };
+        lock(&federation.progress).clear();
+        let mut tasks = Vec::new();
+        for source in
+            sources.into_iter().filter(|it| !it.value.is_paused || it.value.leaving.is_some())
+        {
+            let progress = Arc::new(Progress::new(
+                federation.site.member.clone(),
+                &source.value.invitation.items,
+            ));
+            lock(&federation.progress)
+                .insert(source.key.clone(), (source.revision, Arc::downgrade(&progress)));
+            tasks.push(
+                Follower { federation: &federation, site: &federation.site, source, progress }
+                    .run(),
+            );
+        }
+        let work = async {
+            join_all(tasks).await;
+            core::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = watch.changed() => {}
+            () = work => {}
+        }
+    }
+}
+
+struct Follower<'f> {
+    federation: &'f Arc<Federation>,
+    site: &'f Site,
+    source: SourceRow,
+    progress: Arc<Progress>,
+}
+
+impl Follower<'_> {
+    async fn run(self) {
+        let mut pause = FIRST_RETRY;
+        loop {
+            let done = match self.source.value.leaving {
+                Some(should_delete) => self.leave(should_delete).await,
+                None => self.follow().await,
+            };
+            let Err(error) = done else { return };
+            if self.progress.fail(error.clone()) {
+                tracing::warn!(
+                    source = self.source.key,
+                    error = error.message,
+                    "cannot follow a cluster; trying again"
+                );
+                pause = FIRST_RETRY;
+            }
+            sleep(pause).await;
+            pause = WAIT.min(pause * 2);
+        }
+    }
+
+    async fn connect(&self) -> Result<(Link, Welcome)> {
+        let (key, mut invitation) =
+            (self.federation.key().await?, self.source.value.invitation.clone());
+        if invitation.key == key.entity_id() {
+            invitation.contact = self.federation.contact().await?;
+        } else if let Some(heard) = HEARD.get(&self.site.store, &self.source.key).await? {
+            invitation.contact = heard.value.contact;
+        }
+        Link::open(&key, &invitation, &self.federation.announcement().await?).await
+    }
+
+    async fn follow(&self) -> Result<()> {
+        let (link, welcome) = self.connect().await?;
+        let link = Arc::new(link);
+        let of_kind = |kind| {
+            Vec::from_iter(link.invitation.items.iter().filter(|it| it.kind == kind).cloned())
+        };
+        let served =
+            of_kind(ItemKind::Relay).first().map(|_| serve::start(self.federation, link.node()));
+        let _served = served.transpose().map_err(unavailable)?;
+        self.progress.set_link(&link);
+        let remote = &Linked { site: self.site, link: &link, items: of_kind(ItemKind::Keys) };
+        let keys = async {
+            if remote.items.is_empty() {
+                return Ok(());
+            }
+            let mirror = Mirror::open(&self.site.store, &self.source).await?;
+            Keys { remote, mirror, report: &|state| self.progress.set_keys(state) }.run().await
+        };
+        let things = things::follow(self.site, &link, &self.source.key, &self.progress);
+        // As a team, a source cannot fill the disks.
+        let team = self
+            .site
+            .room
+            .has_shares()
+            .then(|| TeamName::new(&format!("cluster:{}", self.source.key)));
+        let copies = team::scope(team, Box::pin(async { tokio::try_join!(keys, things) }));
+        tokio::try_join!(copies, self.greet(&link, welcome), link.silence()).map(drop)
+    }
+
+    /// Keeps the source's members and its announcement current.
+    async fn greet(&self, link: &Arc<Link>, mut welcome: Welcome) -> Result<()> {
+        loop {
+            self.note(&welcome).await?;
+            sleep(WAIT).await;
+            welcome = link.hello(&self.federation.announcement().await?).await?;
+            self.progress.set_link(link);
+        }
+    }
+
+    async fn note(&self, Welcome { contact, announcement }: &Welcome) -> Result<()> {
+        let (txn, name) = (self.site.transactor().begin(), &self.source.key);
+        let (Some(old), now) = (txn.get(&HEARD, name).await?, self.site.member.wall().0) else {
+            return Ok(());
+        };
+        let current_ms = self.progress.read(|it| it.current_ms).or(old.current_ms);
+        let is_same = (&old.contact, &old.announcement, old.current_ms.is_some())
+            == (contact, announcement, current_ms.is_some());
+        if !is_same || now.abs_diff(old.contact_ms) > SAVE_INTERVAL.as_millis() as u64 {
+            txn.expect(&SOURCES, name, self.source.revision);
+            txn.allow_on_full_disk();
+            txn.set(
+                &HEARD,
+                name,
+                &Heard {
+                    contact: contact.clone(),
+                    announcement: announcement.clone(),
+                    contact_ms: now,
+                    current_ms,
+                },
+            );
+            txn.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn leave(&self, should_delete: bool) -> Result<()> {
+        let (store, name) = (&self.site.store, &self.source.key);
+        let tell = async { self.connect().await?.0.ask::<bool>(Question::Leave {}).await };
+        if !matches!(timeout(DIAL_TIME, tell).await, Ok(Ok(_))) {
+            tracing::info!(source = name, "the source has not confirmed the end of its share");
+        }
+        let (mut mirror, mut claims) =
+            (Mirror::open(store, &self.source).await?, CLAIMS.scan().under(name).limit(PAGE_KEYS));
+        while should_delete && let Some(keys) = claims.next_keys(store).await? {
+            let gone: Vec<_> =
+                keys.into_iter().map(|(_, key)| Entry { key, value: None }).collect();
+            mirror.apply(&gone, STEP_KEYS, |_| ()).await?;
+        }
+        CLAIMS.scan().under(name).clear(store).await?;
+        CONFLICTS.scan().under(name).clear(store).await?;
+        let transactor = self.site.transactor();
+        let removed = transactor.run(|txn| async move {
+            txn.expect(&SOURCES, name, self.source.revision);
+            txn.allow_on_full_disk();
+            // The kept keys are local now, without a change that this cluster's followers could read.
+            if let Some(identity) = txn.get(&IDENTITY, &Only).await?.filter(|_| !should_delete) {
+                txn.set(
+                    &IDENTITY,
+                    &Only,
+                    &Identity { unfollowed: identity.unfollowed + 1, ..identity },
+                );
+            }
+            txn.delete(&POSITIONS, name);
+            txn.delete(&HEARD, name);
+            txn.delete(&SOURCES, name);
+            Ok::<_, ApiError>(())
+        });
+        removed.await
+    }
+}
+
+struct Linked<'l> {
+    site: &'l Site,
+    link: &'l Link,
+    items: Vec<Item>,
+}
+
+impl Remote for Linked<'_> {
+    async fn read(&self, generation: Option<u64>, read: Read) -> Result<Page> {
+        self.link.ask(Question::Keys { items: self.items.clone(), generation, read }).await
+    }
+
+    async fn copy_blob(
+        &self,
+        key: &Key,
+        revision: Revision,
+        blob: Reference,
+    ) -> Result<Option<Hold>> {
+        files::copy_blob(self.site, self.link, (key.clone(), revision), blob).await
+    }
+}

@@ -1,0 +1,45 @@
+// A text that several people edit, also offline. docs/documents.md says how to run it.
+// The page's address ends with #token=TOKEN, and may add &doc=URL and &node=ws://HOST:PORT.
+import wasm from "@automerge/automerge/automerge.wasm";
+import * as Automerge from "@automerge/automerge/slim";
+import { Repo } from "@automerge/automerge-repo/slim";
+import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
+import { IndexedDBStorageAdapter } from "@automerge/automerge-repo-storage-indexeddb";
+
+await Automerge.initializeWasm(wasm);
+const [area, status] = [document.querySelector("textarea"), document.querySelector("output")];
+const settings = new URLSearchParams(location.hash.slice(1));
+
+const node = settings.get("node") ?? "ws://127.0.0.1:7080";
+const network = new WebSocketClientAdapter(`${node}/documents?token=${settings.get("token")}`, 1000);
+network.on("peer-candidate", () => (status.value = "online"));
+network.on("peer-disconnected", () => (status.value = "offline: your edits stay in this browser"));
+const repo = new Repo({ network: [network], storage: new IndexedDBStorageAdapter() });
+
+if (!settings.has("doc")) {
+  settings.set("doc", repo.create({ text: "" }).url);
+  location.hash = settings;
+}
+// The document counts as unavailable until the node is reached.
+const handle = await repo.find(settings.get("doc"), { allowableStates: ["ready", "unavailable"] });
+await handle.whenReady();
+area.value = handle.doc().text ?? "";
+area.disabled = false;
+
+area.addEventListener("input", () =>
+  handle.change((doc) => {
+    doc.text ??= "";
+    Automerge.updateText(doc, ["text"], area.value);
+  }),
+);
+
+handle.on("change", ({ doc, patches }) => {
+  if (area.value === doc.text) return;
+  // Small replacements keep the cursor in its place.
+  for (const { action, path: [key, at], value, length = 1 } of patches) {
+    if (key !== "text" || at === undefined) continue;
+    if (action === "splice") area.setRangeText(value, at, at);
+    if (action === "del") area.setRangeText("", at, at + length);
+  }
+  if (area.value !== doc.text) area.value = doc.text ?? "";
+});

@@ -25,7 +25,7 @@ pub(crate) fn apply<'c>(
             Some(_) => changes.push(Change::from_bytes(bytes.to_vec()).map_err(malformed)?),
             None if doc.is_empty() => *doc = Automerge::load(bytes).map_err(malformed)?,
             None => {
-                changes.extend(doc.get_changes_added(&Automerge::load(bytes).map_err(malformed)?))
+                changes.extend(doc.get_changes_added(&Automerge::load(bytes).map_err(malformed)?));
             }
         }
     }

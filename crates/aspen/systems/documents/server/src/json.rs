@@ -93,7 +93,7 @@ fn print(
             out.push(']');
         }
         Value::Object(ObjType::Text) => {
-            *out += &json!(doc.text(&id).map_err(malformed)?).to_string()
+            *out += &json!(doc.text(&id).map_err(malformed)?).to_string();
         }
         Value::Scalar(scalar) => match &*scalar {
             ScalarValue::Str(text) if text.len() > MAX_READ_JSON_BYTES => return Err(too_large()),
@@ -135,7 +135,7 @@ pub(crate) fn edit(
     let mut txn = doc.transaction();
     match (steps.split_last(), value) {
         (None, Some(value @ Json::Object(_))) => {
-            fill(&mut txn, &ROOT, &value).map_err(malformed)?
+            fill(&mut txn, &ROOT, &value).map_err(malformed)?;
         }
         (None, _) => return Err(invalid("a whole document is a JSON object, such as {}")),
         (Some(_), Some(value)) => set(&mut txn, &ROOT, &steps, value)?,

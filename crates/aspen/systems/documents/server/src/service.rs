@@ -28,7 +28,7 @@ use crate::rows::{DOCUMENTS, IDS, IdRow, PIECES, not_found, try_again};
 use crate::write::{Edit, New};
 use crate::{json, presence};
 
-type Answer<T> = Result<T, ApiError>;
+type ApiResult<T> = Result<T, ApiError>;
 
 pub(crate) struct Documents(pub(crate) Arc<Library>);
 
@@ -79,9 +79,9 @@ impl Service for Documents {
 
 /// Runs a handler beside the thread of consensus. It runs to its end even if the caller hangs up, so the
 /// request counts in the caller's share of memory until then.
-fn on_pool<R: Request, F: Future<Output = Answer<R::Reply>> + Send + 'static>(
+fn on_pool<R: Request, F: Future<Output = ApiResult<R::Reply>> + Send + 'static>(
     handler: fn(Arc<Library>, Caller, R) -> F,
-) -> impl Fn(Arc<Library>, Caller, R) -> BoxFuture<'static, Answer<R::Reply>> {
+) -> impl Fn(Arc<Library>, Caller, R) -> BoxFuture<'static, ApiResult<R::Reply>> {
     move |library, caller, request| {
         Box::pin(async move {
             let charge = library
@@ -103,7 +103,7 @@ async fn create(
     library: Arc<Library>,
     caller: Caller,
     request: CreateDocument,
-) -> Answer<Document> {
+) -> ApiResult<Document> {
     let (CreateDocument { name, json }, now) = (request, library.site.member.wall());
     check_name(&name)?;
     let mut charge = library.memory.empty(&caller.team);
@@ -113,7 +113,7 @@ async fn create(
     library.create(caller.request_id, new, fill).await
 }
 
-async fn show(library: Arc<Library>, _: Caller, request: ShowDocument) -> Answer<Document> {
+async fn show(library: Arc<Library>, _: Caller, request: ShowDocument) -> ApiResult<Document> {
     let end = Instant::now() + Duration::from_millis(request.wait_ms).min(MAX_WATCH_WAIT);
     let slot = library.slot(&request.name)?;
     let mut changes = slot.changes.subscribe();
@@ -131,7 +131,7 @@ fn unknown_change(hash: impl core::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("the document has no change {hash}"))
 }
 
-async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> Answer<DocumentValue> {
+async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> ApiResult<DocumentValue> {
     let GetDocument { name, path, at } = request;
     let read = move |Loaded { doc, .. }: &mut Loaded| {
         let at: Vec<_> = at.iter().map(|id| ChangeHash(id.0)).collect();
@@ -146,7 +146,7 @@ async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> Answer<D
     library.read(&*library.slot(&name)?, Linearizable, read).await
 }
 
-async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> Answer<Document> {
+async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> ApiResult<Document> {
     let (EditDocument { name, path, json, message }, id) = (request, caller.request_id);
     let (slot, now) = (library.slot(&name)?, library.site.member.wall());
     let mut charge = library.memory.empty(&caller.team);
@@ -167,7 +167,7 @@ async fn list(
     library: Arc<Library>,
     caller: Caller,
     request: ListDocuments,
-) -> Answer<DocumentList> {
+) -> ApiResult<DocumentList> {
     let rights = caller.rights.iter().flat_map(|rights| rights.iter());
     let mut prefixes: Vec<_> = rights.map(|right| &right.prefix).chain([&request.prefix]).collect();
     prefixes.retain(|it| {
@@ -195,7 +195,7 @@ async fn history(
     library: Arc<Library>,
     _: Caller,
     request: GetDocumentHistory,
-) -> Answer<DocumentHistory> {
+) -> ApiResult<DocumentHistory> {
     let read = move |loaded: &mut Loaded| {
         let all = loaded.doc.get_changes_meta(&[]);
         let place = |id: ChangeId| {
@@ -227,7 +227,7 @@ async fn remove(
     library: Arc<Library>,
     caller: Caller,
     request: RemoveDocument,
-) -> Answer<Document> {
+) -> ApiResult<Document> {
     let (name, slot) = (&request.name, library.slot(&request.name)?);
     // Without the lock, busy editors would win each race for the row.
     let mut place = slot.loaded.lock().await;
@@ -242,7 +242,11 @@ async fn remove(
     update.await
 }
 
-async fn export(library: Arc<Library>, _: Caller, request: ExportDocument) -> Answer<ExportPage> {
+async fn export(
+    library: Arc<Library>,
+    _: Caller,
+    request: ExportDocument,
+) -> ApiResult<ExportPage> {
     let ExportDocument { name, from } = request;
     let read = move |loaded: &mut Loaded| {
         let wanted = from.as_ref().map(|from| &from.digest);
@@ -268,19 +272,19 @@ async fn export(library: Arc<Library>, _: Caller, request: ExportDocument) -> An
     library.read(&*library.slot(&name)?, Linearizable, read).await
 }
 
-async fn stage(library: Arc<Library>, _: Caller, request: StageDocument) -> Answer<Done> {
+async fn stage(library: Arc<Library>, _: Caller, request: StageDocument) -> ApiResult<Done> {
     check_name(&request.name)?;
     check_pieces(request.index.saturating_add(1))?;
     library.stage(request).await.map(|()| Done {})
 }
 
-fn check_pieces(count: u64) -> Answer<()> {
+fn check_pieces(count: u64) -> ApiResult<()> {
     let too_many = || invalid(format!("an import has at most {MAX_PIECES} pieces"));
     (count <= MAX_PIECES as u64).then_some(()).ok_or_else(too_many)
 }
 
 /// All bytes of an import. Its pieces stay until they expire, so that the import can be repeated.
-async fn assemble(library: &Library, import: &ImportDocument) -> Answer<Bytes> {
+async fn assemble(library: &Library, import: &ImportDocument) -> ApiResult<Bytes> {
     let Some(Staged { upload, pieces }) = import.staged else { return Ok(import.bytes.clone()) };
     check_pieces(pieces)?;
     let mut all = Vec::new();
@@ -303,7 +307,7 @@ async fn import(
     library: Arc<Library>,
     caller: Caller,
     request: ImportDocument,
-) -> Answer<Document> {
+) -> ApiResult<Document> {
     let (slot, team) = (library.slot(&request.name)?, caller.team);
     let mut charge = library.memory.empty(&team);
     library

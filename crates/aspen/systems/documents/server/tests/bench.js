@@ -1,41 +1,95 @@
 // The time from an edit until each other editor has it. All editors share one document and one process.
-// The client waits up to 100 ms before it sends an edit, with either server.
+//
+// Fifty real clients fill a core, and then the bench measures them. So it runs twice: with light editors, which
+// speak the protocol but keep no document, and with real clients that edit a tenth as often.
 import { fork } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { address, children, connect, folder, form, token, until } from "./cluster.js";
+import * as A from "@automerge/automerge";
+import { generateAutomergeUrl } from "@automerge/automerge-repo";
+import { Raw, address, children, connect, folder, form, token, until } from "./cluster.js";
 
-const { EDITORS = 50, EDIT_MS = 5000, BENCH_SECONDS = 30 } = process.env;
+const { EDITORS = 50, EDIT_MS = 2000, BENCH_SECONDS = 30 } = process.env;
+// The last operation of each change, by its hash; and the number of each edit, by the start of its bytes.
+const [lastOps, numbers] = [new Map(), new Map()];
+const start = (change) => Buffer.from(change.subarray(0, 8)).toString("hex");
 
-async function measure(name, urls) {
-  const repos = await Promise.all(Array.from({ length: EDITORS }, (_, index) => connect(urls[index % urls.length])));
-  const { url } = repos[0].create({ title: "bench" });
-  const handles = await Promise.all(repos.map((repo) => repo.find(url, { allowableStates: ["ready", "unavailable"] })));
-  await Promise.all(handles.map((handle) => handle.whenReady()));
-  const [edits, times, before] = [[], [], performance.eventLoopUtilization()];
-  const end = Date.now() + 1000 * BENCH_SECONDS;
-  await Promise.all(handles.map(async (handle, index) => {
-    handle.on("change", ({ patches }) => {
-      const foreign = patches.map(({ path }) => edits[path[0]]).filter((edit) => edit && edit.index !== index);
-      times.push(...foreign.map(({ at }) => performance.now() - at));
-    });
-    for (await sleep(Math.random() * EDIT_MS); Date.now() < end; await sleep((0.5 + Math.random()) * EDIT_MS)) {
-      handle.change((doc) => (doc[edits.push({ index, at: performance.now() }) - 1] = index));
+async function light(server, url, arrived) {
+  const [raw, actor] = [await Raw.at(server), randomBytes(16).toString("hex")];
+  let [shared, own, seq] = [[], [], 0];
+  const heads = () => [...new Set([...shared, ...own])].sort();
+  const sync = (changes) => raw.sync(url, heads(), changes, [{ lastSync: shared, bloom: new Uint8Array() }]);
+  raw.onMessage = ({ data }) => {
+    const message = A.decodeSyncMessage(data);
+    for (const change of message.changes) arrived(numbers.get(start(change)));
+    shared = message.heads;
+    own = own.filter((hash) => !shared.includes(hash) && !message.changes.some((it) => hash.startsWith(start(it).slice(8))));
+    if (message.changes.length) sync([]);
+  };
+  sync([]);
+  await until("the document", () => shared.length);
+  const edit = (number) => {
+    const startOp = 1 + Math.max(...heads().map((hash) => lastOps.get(hash) ?? 1));
+    const ops = [{ action: "set", obj: "_root", key: `${number}`, value: true, pred: [] }];
+    const change = A.encodeChange({ actor, seq: ++seq, startOp, time: 0, message: null, deps: heads(), ops });
+    own = [A.decodeChange(change).hash];
+    lastOps.set(own[0], startOp);
+    numbers.set(start(change), number);
+    sync([change]);
+  };
+  return { edit, close: () => raw.socket.close() };
+}
+
+async function real(server, url, arrived) {
+  const repo = await connect(server);
+  const handle = await repo.find(url);
+  handle.on("change", ({ patches }) => patches.forEach(({ path }) => arrived(path[0])));
+  return { edit: (number) => handle.change((doc) => (doc[number] = true)), close: () => repo.shutdown() };
+}
+
+async function create(server) {
+  const [raw, url, doc] = [await Raw.at(server), generateAutomergeUrl(), A.from({ bench: true })];
+  raw.sync(url, A.getHeads(doc), A.getAllChanges(doc));
+  await raw.next("sync", ({ data }) => A.decodeSyncMessage(data).heads.length);
+  raw.socket.close();
+  return url;
+}
+
+async function measure(name, servers, kind, pause) {
+  const [url, editors, edits, times] = [await create(servers[0]), [], [], []];
+  for (let index = 0; index < EDITORS; index++) {
+    editors.push(await kind(servers[index % servers.length], url, (number) => {
+      if (!edits[number] || edits[number].holders.has(index)) return;
+      edits[number].holders.add(index);
+      times.push(performance.now() - edits[number].at);
+    }));
+  }
+  const [before, end] = [performance.eventLoopUtilization(), Date.now() + 1000 * BENCH_SECONDS];
+  await Promise.all(editors.map(async ({ edit }, index) => {
+    for (let due = Date.now() + Math.random() * pause; due < end; due += (0.5 + Math.random()) * pause) {
+      await sleep(Math.max(0, due - Date.now()));
+      edit(edits.push({ holders: new Set([index]), at: performance.now() }) - 1);
     }
   }));
   const busy = Math.round(100 * performance.eventLoopUtilization(before).utilization);
-  await until("all edits", () => times.length >= edits.length * (EDITORS - 1));
+  await until("all edits", () => times.length === edits.length * (EDITORS - 1));
   times.sort((a, b) => a - b);
-  const at = (share) => times[Math.floor(share * times.length)].toFixed(0);
-  console.log(`${name}: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms; ${EDITORS} editors, ${edits.length} edits, clients ${busy}% busy`);
-  await Promise.all(repos.map((repo) => repo.shutdown()));
+  const at = (share) => times[Math.floor(share * times.length)].toFixed(1);
+  console.log(`${name}, ${EDITORS} ${kind.name} editors: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms; ${edits.length} edits, clients ${busy}% busy`);
+  await Promise.all(editors.map(({ close }) => close()));
+}
+
+async function both(name, servers) {
+  await measure(name, servers, light, EDIT_MS);
+  await measure(name, servers, real, 10 * EDIT_MS);
 }
 
 children.server = fork("server.js", [`${folder}/server`]);
 const [port] = await once(children.server, "message");
-await measure("automerge-repo, one process", [`ws://127.0.0.1:${port}`]);
+await both("automerge-repo's server", [`ws://127.0.0.1:${port}`]);
 children.server.kill();
 await form();
 const shown = await token("doc-write:");
-await measure("aspen, three nodes", [1, 2, 3].map((n) => address(n, shown)));
+await both("three nodes", [1, 2, 3].map((n) => address(n, shown)));
 process.exit(0);

@@ -89,22 +89,25 @@ export async function connect(url) {
 // A client that shows each message.
 export class Raw {
   heard = [];
+  id = `raw-${randomInt(2 ** 40)}`;
 
-  static async open(n, token) {
+  static open = (n, token) => Raw.at(address(n, token));
+
+  static async at(url) {
     const raw = new Raw();
-    raw.socket = new WebSocket(address(n, token));
+    raw.socket = new WebSocket(url);
     await once(raw.socket, "open");
     raw.socket.on("message", (bytes) => raw.onMessage(cbor.decode(bytes))).on("close", (code) => (raw.closed = code));
-    raw.send({ type: "join", supportedProtocolVersions: ["1"] });
-    await raw.next("peer");
+    raw.send({ type: "join", peerMetadata: {}, supportedProtocolVersions: ["1"] });
+    raw.server = (await raw.next("peer")).senderId;
     return raw;
   }
 
   onMessage = (message) => this.heard.push(message);
-  send = (message) => this.socket.send(cbor.encode({ senderId: "raw", ...message }));
+  send = (message) => this.socket.send(cbor.encode({ senderId: this.id, targetId: this.server, ...message }));
 
-  sync(url, heads = [], changes = []) {
-    const data = A.encodeSyncMessage({ heads, need: [], have: [], changes });
+  sync(url, heads = [], changes = [], have = []) {
+    const data = A.encodeSyncMessage({ heads, need: [], have, changes });
     this.send({ type: "sync", documentId: url.slice("automerge:".length), data });
   }
 

@@ -37,7 +37,10 @@ const drills = {
     his.change((doc) => A.splice(doc, ["text"], 6, 0, " end"));
     await kill(doomed);
     hers.change((doc) => A.splice(doc, ["text"], 0, 0, "start "));
-    await until("her edit", async () => (await get("team/notes", "text")) === "start middle");
+    let confirmed;
+    hers.on("remote-heads", ({ heads }) => (confirmed = heads));
+    await until("the confirmation", () => `${confirmed}` === `${hers.heads()}`);
+    assert.equal(await get("team/notes", "text"), "start middle");
     await start(doomed);
     goOnline(bob, doomed);
     await until("both edits", () => [hers, his].every((it) => it.doc().text === "start middle end"));

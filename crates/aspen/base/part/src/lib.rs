@@ -21,5 +21,5 @@ pub use net_crypto::write_private;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_room};
 pub use reference::Reference;
-pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables};
+pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};

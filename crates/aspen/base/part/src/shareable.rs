@@ -17,6 +17,15 @@ use net_types::lock;
 /// Bytes of a [summary](Shareable::summary).
 pub const MAX_SUMMARY_BYTES: usize = 256 << 10;
 
+/// A cluster that this one follows.
+#[derive(Clone, Copy, Debug)]
+pub struct SourceId<'a> {
+    /// Its name here. Another cluster may have had it before.
+    pub name: &'a str,
+    /// The revision at which this cluster began to follow it. Imports under another revision are local data now.
+    pub since: u64,
+}
+
 /// A kind of things that clusters share. All bytes from the other cluster may be hostile.
 pub trait Shareable: Send + Sync + 'static {
     /// The scope of the names.
@@ -41,12 +50,12 @@ pub trait Shareable: Send + Sync + 'static {
         file: &'a Path,
     ) -> BoxFuture<'a, Result<(), ApiError>>;
 
-    /// At the follower: merges an export of the cluster called `source` into the local copy, or creates the
+    /// At the follower: merges an export of a source into the local copy, or creates the
     /// copy. Returns a short sentence for each part that was left out to keep a local change.
     fn import<'a>(
         &'a self,
         name: &'a str,
-        source: &'a str,
+        source: SourceId<'a>,
         file: &'a Path,
     ) -> BoxFuture<'a, Result<Vec<String>, ApiError>>;
 }

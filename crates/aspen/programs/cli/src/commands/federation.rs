@@ -80,7 +80,7 @@ enum Command {
         /// The source.
         name: String,
     },
-    /// Continue to follow a paused source.
+    /// Continue to follow a source that is paused, or whose administrator here was removed.
     #[command(after_help = "Example:\n  aspen-cli federation resume paris")]
     Resume {
         /// The source.
@@ -129,6 +129,9 @@ struct ShareArguments {
     /// If this cluster is behind NAT: a source that relays for it.
     #[arg(long, value_name = "SOURCE")]
     via: Option<String>,
+    /// Stop using a relay for this share.
+    #[arg(long, conflicts_with = "via")]
+    direct: bool,
 }
 
 #[derive(Debug, Args)]
@@ -201,7 +204,8 @@ async fn share(
     printer: &Printer,
     arguments: ShareArguments,
 ) -> Result<Outcome, Failure> {
-    let ShareArguments { with, keys, repo, doc, plugin, relay, via } = arguments;
+    let ShareArguments { with, keys, repo, doc, plugin, relay, via, direct } = arguments;
+    let via = via.or(direct.then(String::new));
     let kinds = [
         (ItemKind::Keys, keys),
         (ItemKind::Repo, repo),
@@ -234,7 +238,13 @@ async fn follow(
     }
     let invitation: Invitation = invitation.parse()?;
     if dry_run {
-        let Invitation { name, key, items, .. } = invitation;
+        let (name, key, mut items) =
+            (name.unwrap_or(invitation.name), invitation.key, invitation.items);
+        let under = under.unwrap_or_default().to_string();
+        items
+            .iter_mut()
+            .filter(|it| it.kind == ItemKind::Keys)
+            .for_each(|it| it.name.insert_str(0, &under));
         let json = json!({ "name": name, "key": key.to_string(), "items": show::items(&items) });
         return Ok(Outcome::new(
             json,

@@ -97,6 +97,14 @@ async fn an_invitation_through_a_relay_works_once_and_opens_no_cluster() {
     assert_eq!(office.run("kv get sales/today")["value"], "7");
     shop.run("doc set notes title Plan");
     office.wait_for("doc get notes title", "/value", json!("Plan"));
+    shop.run("doc rm notes");
+    shop.run("doc create notes");
+    office.run("federation resume shop");
+    office.wait_for(
+        "federation conflicts",
+        "/conflicts/0/why",
+        json!("the source has removed it, and the copy stays"),
+    );
 
     let text = shop.invite(&office, "");
     assert!(

@@ -12,7 +12,7 @@ use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode, Key, Scope};
 use aspen_documents::limits::{MAX_FILE_PAGE_BYTES, MAX_IMPORT_BYTES};
 use aspen_documents::{DocumentId, IfAbsent, ImportDocument, check_name};
-use aspen_part::{MAX_SUMMARY_BYTES, Shareable};
+use aspen_part::{MAX_SUMMARY_BYTES, Shareable, SourceId};
 use automerge::ChangeHash;
 use bytes::Bytes;
 
@@ -83,7 +83,7 @@ impl Shareable for Library {
     fn import<'a>(
         &'a self,
         name: &'a str,
-        source: &'a str,
+        source: SourceId<'a>,
         file: &'a Path,
     ) -> BoxFuture<'a, Result<Vec<String>, ApiError>> {
         Box::pin(async move {
@@ -96,10 +96,11 @@ impl Shareable for Library {
                 staged: None,
                 bytes: file.slice(ID_BYTES..),
             };
-            match self.forward(&None, import).await {
+            let team = aspen_api::team::current().map(|it| it.to_string());
+            match self.forward(&team, import).await {
                 Err(error) if error.code == ErrorCode::Conflict => Ok(vec![format!(
-                    "the document {name} of {source} was left out: {}",
-                    error.message
+                    "the document {name} of {} was left out: {}",
+                    source.name, error.message
                 )]),
                 imported => imported.map(|_| Vec::new()),
             }

@@ -15,7 +15,7 @@ request! {
         pub with: String [MAX_NAME_BYTES],
         /// The things to add.
         pub items: Vec<Item> [MAX_ITEMS],
-        /// A source of this cluster that relays to it; absent keeps the share's way.
+        /// A source of this cluster that relays to it, or empty for none; absent keeps the share's way.
         pub via: Option<String> [MAX_NAME_BYTES],
     }
     number: family::FEDERATION, 0;

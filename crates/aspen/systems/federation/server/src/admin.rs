@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::cluster::Done;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, KeyRange, KeyValueStore, Over, Prefix, invalid};
+use aspen_api::{ApiError, ErrorCode, KeyRange, KeyValueStore, Over, Prefix, Revision, invalid};
 use aspen_federation::limits::{MAX_ITEMS, MAX_PEERS};
 use aspen_federation::{
     Announcement, Contact, Follow, Invitation, Item, ItemKind, NameCluster, Relay, SetSource,
@@ -17,7 +17,7 @@ use crate::limits::INVITATION_LIFE;
 use crate::link::Link;
 use crate::protocol::{PASS, Welcome, new_secret, sign};
 use crate::rows::{
-    self, ADDED, HEARD, Heard, IDENTITY, SHARES, SOURCES, ShareRow, Source, no_source,
+    self, ADDED, HEARD, Heard, IDENTITY, PERMITS, SHARES, SOURCES, ShareRow, Source, no_source,
 };
 use crate::service::Federation;
 use crate::{Result, things};
@@ -61,6 +61,22 @@ async fn note_addition(txn: &Txn) -> Result<()> {
     Ok(())
 }
 
+impl ShareRow {
+    fn add(&mut self, item: &Item, now: Revision) {
+        if let Some((_, named)) =
+            self.items.iter().zip(&mut self.named).find(|(one, _)| *one == item)
+        {
+            *named = now;
+            return;
+        }
+        self.items.push(item.clone());
+        self.named.push(now);
+        if item.kind == ItemKind::Keys {
+            self.since = now;
+        }
+    }
+}
+
 impl Federation {
     pub(crate) async fn share(
         self: Arc<Self>,
@@ -76,17 +92,13 @@ impl Federation {
                 Some(share) => share,
                 None => this.new_share(&txn).await?,
             };
-            for item in items {
-                if !share.items.contains(item) {
-                    share.items.push(item.clone());
-                    if item.kind == ItemKind::Keys {
-                        share.since = txn.revision().unwrap_or_default();
-                    }
-                }
-            }
+            items.iter().for_each(|item| share.add(item, txn.revision().unwrap_or_default()));
             check_items(site, &share.items, &Prefix::ALL)?;
-            (share.via, share.lineage, share.secret) =
-                (via.clone().or(share.via), lineage.clone(), new_secret()?);
+            (share.via, share.lineage, share.secret) = (
+                via.clone().or(share.via).filter(|it| !it.is_empty()),
+                lineage.clone(),
+                new_secret()?,
+            );
             share.expires_ms = site.member.wall().0 + INVITATION_LIFE.as_millis() as u64;
             txn.set(&SHARES, with, &share);
             let (contact, relay) = this.way(&txn, share.via.as_ref()).await?;
@@ -131,9 +143,11 @@ impl Federation {
         if SHARES.scan().keys(&self.site.store, MAX_PEERS).await?.len() >= MAX_PEERS {
             return Err(conflict(format!("a cluster has at most {MAX_PEERS} shares")));
         }
-        let (items, since, via, expires_ms, follower, lineage, contact_ms) = Default::default();
+        let (items, named, since, via, expires_ms, follower, lineage, contact_ms) =
+            Default::default();
         Ok(ShareRow {
             items,
+            named,
             since,
             via,
             secret: new_secret()?,
@@ -147,11 +161,12 @@ impl Federation {
 
     async fn way(&self, txn: &Txn, via: Option<&String>) -> Result<(Contact, Option<Relay>)> {
         let Some(via) = via else { return Ok((self.contact().await?, None)) };
-        let (source, heard) = txn
-            .get(&SOURCES, via)
-            .await?
-            .zip(txn.get(&HEARD, via).await?)
-            .ok_or_else(|| no_source(via))?;
+        let (source, heard) =
+            txn.get(&SOURCES, via).await?.zip(txn.get(&HEARD, via).await?).ok_or_else(|| {
+                invalid(format!(
+                    "the relay {via} is no source of this cluster. Use --via or --direct"
+                ))
+            })?;
         let Invitation { key, relay, items, .. } = source.invitation;
         if relay.is_some() || !items.iter().any(|item| item.kind == ItemKind::Relay) {
             return Err(invalid(format!(
@@ -178,10 +193,11 @@ impl Federation {
 
     pub(crate) async fn follow(
         self: Arc<Self>,
-        _: Caller,
+        caller: Caller,
         request: Follow,
     ) -> Result<SourceStatus> {
         let (this, request, key) = (&*self, &request, self.identity().await?.keypair());
+        let lineage = &self.site.lineage(&caller).await?;
         // Before the first contact, which uses the invitation up.
         self.accept(request).await?;
         let opened = Link::open(&key, &request.invitation, &self.announcement().await?).await;
@@ -201,6 +217,7 @@ impl Federation {
             let (name, source, revision) = this.accept(request).await?;
             txn.expect(&SOURCES, &name, revision);
             txn.set(&SOURCES, &name, &source);
+            txn.set(&PERMITS, &name, lineage);
             txn.set(&HEARD, &name, heard);
             Ok::<_, ApiError>(name)
         });
@@ -210,7 +227,7 @@ impl Federation {
     }
 
     /// The name and the row of a source, with the revision of the row that it replaces.
-    async fn accept(&self, request: &Follow) -> Result<(String, Source, aspen_api::Revision)> {
+    async fn accept(&self, request: &Follow) -> Result<(String, Source, Revision)> {
         let Follow { invitation, name, under, priority, forwards } = request.clone();
         let all = rows::sources(&self.site.store, None).await?;
         let old = all.iter().find(|it| {
@@ -252,7 +269,7 @@ impl Federation {
                     || is_narrower(&old.value) =>
             {
                 Err(conflict(format!(
-                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen-cli federation unfollow {0}\" and ask for a new invitation",
+                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen-cli federation unfollow {0} --delete-keys\" and ask for a new invitation",
                     old.key
                 )))
             }
@@ -278,7 +295,7 @@ impl Federation {
             source.forwards = set.forwards.unwrap_or(source.forwards);
             source.is_paused = set.is_paused.unwrap_or(source.is_paused);
         };
-        self.change_source(caller, &set.name, &change).await
+        self.change_source(caller, &set.name, set.is_paused == Some(false), &change).await
     }
 
     pub(crate) async fn unfollow(
@@ -290,7 +307,7 @@ impl Federation {
             let text = "a restored cluster would end the share of its original. Use \"aspen-cli federation pause\", or first \"aspen-cli cluster release\"";
             return Err(conflict(text.to_owned()));
         }
-        self.change_source(caller, &request.name, &|source| {
+        self.change_source(caller, &request.name, false, &|source| {
             source.leaving = Some(request.should_delete);
         })
         .await
@@ -300,14 +317,19 @@ impl Federation {
         &self,
         caller: Caller,
         name: &String,
+        permits: bool,
         change: &(dyn Fn(&mut Source) + Sync),
     ) -> Result<Done> {
+        let lineage = &self.site.lineage(&caller).await?;
         let update = self.site.update(caller.request_id, |txn| async move {
             let mut source = txn.get(&SOURCES, name).await?.ok_or_else(|| no_source(name))?;
             if source.leaving.is_some() {
                 return Err(conflict(format!("{name} is being removed")));
             }
             change(&mut source);
+            if permits {
+                txn.set(&PERMITS, name, lineage);
+            }
             txn.allow_on_full_disk();
             txn.set(&SOURCES, name, &source);
             Ok(Done {})

@@ -7,20 +7,21 @@ use std::collections::BTreeMap;
 
 use aspen_api::kv::{Change, Consistency, Item, ReadChanges, ScanKeys};
 use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision, invalid};
-use aspen_table::AnyStore;
+use aspen_table::{AnyStore, Only};
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::Result;
 use crate::limits::{PAGE_BYTES, PAGE_KEYS, STEP_KEYS, WAIT};
 use crate::protocol::{Entry, Page, Read, forbidden};
-use crate::rows::{self, covers};
+use crate::rows::{self, MARK, covers};
 
 pub(crate) struct Export<'a> {
     pub(crate) store: &'a AnyStore,
     /// As [`rows::prefixes`] gives them.
     pub(crate) prefixes: &'a [Prefix],
-    pub(crate) generation: u64,
+    /// Changes when followers must compare all keys.
+    pub(crate) era: u64,
 }
 
 pub(crate) fn other_history() -> ApiError {
@@ -40,7 +41,20 @@ fn range(start: Vec<u8>, last: &Prefix) -> Result<KeyRange> {
 }
 
 impl Export<'_> {
-    pub(crate) async fn read(&self, read: Read) -> Result<Page> {
+    async fn generation_at(&self, revision: Revision) -> Result<u64> {
+        if revision > self.store.get(MARK.key(&Only)?).await?.revision {
+            return Err(other_history());
+        }
+        let mark = MARK.get_many(self.store, &[Only], Some(revision)).await?.pop().flatten();
+        Ok(self.era ^ mark.map_or(0, |row| row.value))
+    }
+
+    pub(crate) async fn read(&self, generation: Option<u64>, read: Read) -> Result<Page> {
+        if let Some((known, revision)) = generation.zip(read.revision())
+            && known != self.generation_at(revision).await?
+        {
+            return Err(other_history());
+        }
         match read {
             Read::List { revision, after } => self.list(revision, after).await,
             Read::Changes { after, waits } => self.changes(after, waits).await,
@@ -95,9 +109,6 @@ impl Export<'_> {
                 .store
                 .changes(ReadChanges { consistency: Consistency::Linearizable, wait_ms, ..read })
                 .await?;
-            if after > found.revision {
-                return Err(other_history());
-            }
             found.changes.retain(|change| covers(self.prefixes, &change.key));
             after = cut(&mut found.changes).unwrap_or(found.up_to);
             if !found.changes.is_empty() || wait_ms == 0 {
@@ -122,7 +133,7 @@ impl Export<'_> {
         });
         Ok(Page {
             entries: entries.collect(),
-            generation: self.generation,
+            generation: self.generation_at(revision).await?,
             revision,
             through: None,
             is_newest: false,

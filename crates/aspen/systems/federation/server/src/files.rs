@@ -80,6 +80,11 @@ impl Scratch {
 pub(crate) async fn read_blob(site: &Site, value: Option<&[u8]>) -> Result<Scratch> {
     let absent = || ApiError::new(ErrorCode::NotFound, "the key has no large value");
     let (blob, scratch) = (value.and_then(Reference::of).ok_or_else(absent)?, Scratch::new(site)?);
+    // Any writer can store the text of a reference, also to a file that was never a value.
+    let info = site.blobs.info(blob.hash).await.map_err(unavailable)?;
+    if info.is_some_and(|it| !it.names.contains_key(large::NAME) || it.bytes != blob.bytes) {
+        return Err(absent());
+    }
     match site.blobs.get(blob.hash, scratch.open()?).await {
         Ok(bytes) if bytes == blob.bytes => Ok(scratch),
         Ok(_) | Err(BlobError::IsFolder(_) | BlobError::Malformed(_)) => Err(absent()),

@@ -1,15 +1,19 @@
 //! The leader's task for each source: it connects, follows, and begins again after any failure.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::Vacant;
 use std::sync::Arc;
 
+use aspen_api::kv::{Consistency, ReadChanges};
 use aspen_api::team::{self, TeamName};
-use aspen_api::{ApiError, Key, Revision};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
 use aspen_blobs::Hold;
 use aspen_federation::{Item, ItemKind};
-use aspen_part::{Reference, Site};
-use aspen_table::Only;
-use futures_util::future::join_all;
+use aspen_part::{Reference, Site, SourceId, has_ended};
+use aspen_table::{AnyStore, Only};
 use net_types::lock;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::keys::{Keys, Remote};
@@ -17,59 +21,71 @@ use crate::limits::{DIAL_TIME, FIRST_RETRY, PAGE_KEYS, SAVE_INTERVAL, STEP_KEYS,
 use crate::link::Link;
 use crate::mirror::Mirror;
 use crate::progress::Progress;
-use crate::protocol::{Entry, Page, Question, Read, Welcome, unavailable};
+use crate::protocol::{Entry, Page, Question, Read, Welcome, random, unavailable};
 use crate::rows::{
-    self, CLAIMS, CONFLICTS, HEARD, Heard, IDENTITY, Identity, POSITIONS, SOURCES, SourceRow,
+    self, CLAIMS, CONFLICTS, HEARD, Heard, IDENTITY, Identity, MARK, PERMITS, POSITIONS, SOURCES,
+    SourceRow,
 };
 use crate::service::Federation;
 use crate::{Result, files, serve, things};
 
-/// Follows all sources. A change of any source starts all again, since their priorities depend on each other.
+/// Follows all sources. The task of a source starts again when its row changes.
 pub(crate) async fn all(federation: Arc<Federation>) {
     let store = &federation.site.store;
-    let mut watch = SOURCES.watch(store);
+    while mark_history(store).await.is_err() {
+        sleep(FIRST_RETRY).await;
+    }
+    // A set ends its task when it is dropped.
+    let (mut watch, mut tasks) = (SOURCES.watch(store), BTreeMap::<_, JoinSet<()>>::new());
+    let ranks = watch::Sender::new(());
     watch.changed().await;
     loop {
-        let Ok(sources) = rows::sources(store, None).await else {
+        let Ok(mut sources) = rows::sources(store, None).await else {
             sleep(FIRST_RETRY).await;
             continue;
         };
-        lock(&federation.progress).clear();
-        let mut tasks = Vec::new();
-        for source in
-            sources.into_iter().filter(|it| !it.value.is_paused || it.value.leaving.is_some())
-        {
-            let progress = Arc::new(Progress::new(
-                federation.site.member.clone(),
-                &source.value.invitation.items,
-            ));
+        sources.retain(|it| !it.value.is_paused || it.value.leaving.is_some());
+        tasks.retain(|revision, _| sources.iter().any(|it| it.revision == *revision));
+        lock(&federation.progress).retain(|_, (revision, _)| tasks.contains_key(revision));
+        ranks.send_replace(());
+        for source in sources {
+            let Vacant(task) = tasks.entry(source.revision) else { continue };
+            let (federation, site) = (federation.clone(), federation.site.clone());
+            let progress =
+                Arc::new(Progress::new(site.member.clone(), &source.value.invitation.items));
             lock(&federation.progress)
                 .insert(source.key.clone(), (source.revision, Arc::downgrade(&progress)));
-            tasks.push(
-                Follower { federation: &federation, site: &federation.site, source, progress }
-                    .run(),
+            task.insert(JoinSet::new()).spawn(
+                Follower { federation, site, source, progress, ranks: ranks.subscribe() }.run(),
             );
         }
-        let work = async {
-            join_all(tasks).await;
-            core::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = watch.changed() => {}
-            () = work => {}
-        }
+        watch.changed().await;
     }
 }
 
-struct Follower<'f> {
-    federation: &'f Arc<Federation>,
-    site: &'f Site,
-    source: SourceRow,
-    progress: Arc<Progress>,
+/// Writes [`MARK`], unless the cluster has never used the federation.
+async fn mark_history(store: &AnyStore) -> Result<()> {
+    if IDENTITY.get(store, &Only).await?.is_some() {
+        let mark = u64::from_le_bytes(random()?.as_chunks().0[0]);
+        store.write(vec![MARK.set(&Only, &mark)?]).await?;
+    }
+    Ok(())
 }
 
-impl Follower<'_> {
+struct Follower {
+    federation: Arc<Federation>,
+    site: Site,
+    source: SourceRow,
+    progress: Arc<Progress>,
+    /// Tells that the priorities of other sources may have changed.
+    ranks: watch::Receiver<()>,
+}
+
+impl Follower {
     async fn run(self) {
+        if let Ok(Some(heard)) = HEARD.get(&self.site.store, &self.source.key).await {
+            self.progress.continue_from(heard.value.contact_ms);
+        }
         let mut pause = FIRST_RETRY;
         loop {
             let done = match self.source.value.leaving {
@@ -102,24 +118,23 @@ impl Follower<'_> {
     }
 
     async fn follow(&self) -> Result<()> {
+        self.check_permit().await?;
         let (link, welcome) = self.connect().await?;
         let link = Arc::new(link);
         let of_kind = |kind| {
             Vec::from_iter(link.invitation.items.iter().filter(|it| it.kind == kind).cloned())
         };
         let served =
-            of_kind(ItemKind::Relay).first().map(|_| serve::start(self.federation, link.node()));
+            of_kind(ItemKind::Relay).first().map(|_| serve::start(&self.federation, link.node()));
         let _served = served.transpose().map_err(unavailable)?;
         self.progress.set_link(&link);
-        let remote = &Linked { site: self.site, link: &link, items: of_kind(ItemKind::Keys) };
-        let keys = async {
-            if remote.items.is_empty() {
-                return Ok(());
-            }
-            let mirror = Mirror::open(&self.site.store, &self.source).await?;
-            Keys { remote, mirror, report: &|state| self.progress.set_keys(state) }.run().await
-        };
-        let things = things::follow(self.site, &link, &self.source.key, &self.progress);
+        let keys = self.follow_keys(Linked {
+            site: &self.site,
+            link: &link,
+            items: of_kind(ItemKind::Keys),
+        });
+        let id = SourceId { name: &self.source.key, since: self.source.created.0 };
+        let things = things::follow(&self.site, &link, id, &self.progress);
         // As a team, a source cannot fill the disks.
         let team = self
             .site
@@ -127,7 +142,48 @@ impl Follower<'_> {
             .has_shares()
             .then(|| TeamName::new(&format!("cluster:{}", self.source.key)));
         let copies = team::scope(team, Box::pin(async { tokio::try_join!(keys, things) }));
-        tokio::try_join!(copies, self.greet(&link, welcome), link.silence()).map(drop)
+        tokio::try_join!(self.watch_permit(), copies, self.greet(&link, welcome), link.silence())
+            .map(drop)
+    }
+
+    async fn follow_keys(&self, remote: Linked<'_>) -> Result<()> {
+        let (mut ranks, report) = (self.ranks.clone(), &|state| self.progress.set_keys(state));
+        while !remote.items.is_empty() {
+            ranks.mark_unchanged();
+            let mirror = Mirror::open(&self.site.store, &self.source).await?;
+            tokio::select! {
+                failed = Keys { remote: &remote, mirror, report }.run() => failed?,
+                Ok(()) = ranks.changed() => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_permit(&self) -> Result<()> {
+        let (store, name) = (&self.site.store, &self.source.key);
+        if let Some(permit) = PERMITS.get(store, name).await?
+            && !has_ended(&permit.value, store, Consistency::Linearizable).await?
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "the administrator who added it was removed or revoked. If you trust the source: aspen-cli federation resume {name}"
+        );
+        Err(ApiError::new(ErrorCode::Unauthorized, text))
+    }
+
+    async fn watch_permit(&self) -> Result<()> {
+        let (store, key) = (&self.site.store, PERMITS.key(&self.source.key)?);
+        loop {
+            let from = Revision(store.get(key.clone()).await?.revision.0 + 1);
+            self.check_permit().await?;
+            store
+                .changes(ReadChanges {
+                    wait_ms: WAIT.as_millis() as u64,
+                    ..ReadChanges::since(&key, from)
+                })
+                .await?;
+        }
     }
 
     /// Keeps the source's members and its announcement current.
@@ -194,6 +250,7 @@ impl Follower<'_> {
                 );
             }
             txn.delete(&POSITIONS, name);
+            txn.delete(&PERMITS, name);
             txn.delete(&HEARD, name);
             txn.delete(&SOURCES, name);
             Ok::<_, ApiError>(())

@@ -155,7 +155,12 @@ impl<R: Remote> Keys<'_, R> {
             }
         };
         self.check(&page)?;
-        if !self.apply(&page, usize::MAX, |it| it.revision = Some(page.revision)).await? {
+        if !self
+            .apply(&page, usize::MAX, |it| {
+                (it.generation, it.revision) = (page.generation, Some(page.revision));
+            })
+            .await?
+        {
             self.mirror.position.split += 1;
             self.mirror.save().await?;
         }

@@ -33,7 +33,7 @@ pub(crate) const MAX_RELAYED: usize = 128;
 /// ones.
 pub(crate) const MAX_OWN_REVISIONS: usize = 100_000;
 
-/// Life of an invitation that nobody has used.
+/// Life of an unused invitation.
 pub(crate) const INVITATION_LIFE: Duration = Duration::from_secs(7 * 86_400);
 /// Longest wait of a question for a change, and the time between two announcements.
 pub(crate) const WAIT: Duration = Duration::from_secs(5);

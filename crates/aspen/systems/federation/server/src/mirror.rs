@@ -40,7 +40,7 @@ pub(crate) struct Mirror {
 /// Who has written the value that a key has here.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
-    /// Nobody, or a weaker source.
+    /// A weaker source, or the key is absent.
     Weaker,
     /// This source.
     Own,

@@ -12,6 +12,7 @@ use aspen_federation::{Item, ItemKind, SourceState};
 use net_types::lock;
 use tokio::time::Instant;
 
+use crate::limits::{PATIENCE, SAVE_INTERVAL};
 use crate::link::Link;
 use crate::{Result, things};
 
@@ -89,6 +90,15 @@ impl Progress {
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
         read(&lock(&self.state))
+    }
+
+    /// Keeps a new leader from giving a source new patience that has been silent for long.
+    pub(crate) fn continue_from(&self, contact_ms: u64) {
+        if self.member.wall().0.saturating_sub(contact_ms)
+            > (SAVE_INTERVAL + PATIENCE).as_millis() as u64
+        {
+            lock(&self.state).failing_since = Instant::now().checked_sub(PATIENCE);
+        }
     }
 
     /// Notes an answer of the source.

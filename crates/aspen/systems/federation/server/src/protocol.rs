@@ -188,6 +188,16 @@ choice! {
     }
 }
 
+impl Read {
+    /// The revision that the follower knows.
+    pub(crate) fn revision(&self) -> Option<Revision> {
+        match *self {
+            Self::List { revision, .. } => revision,
+            Self::Changes { after: revision, .. } | Self::Fetch { revision, .. } => Some(revision),
+        }
+    }
+}
+
 /// The hash of a letter and its answer.
 pub(crate) struct Transcript(blake3::Hasher);
 

@@ -31,6 +31,8 @@ record! {
     pub struct ShareRow {
         /// The shared things.
         pub items: Vec<Item> [MAX_ITEMS],
+        /// The revision at which each was last named. A thing that was created later only has the same name.
+        pub named: Vec<Revision> [MAX_ITEMS],
         /// The revision at which its last prefix was added.
         pub since: Revision,
         /// The source of this cluster that relays to it.
@@ -138,6 +140,13 @@ pub(crate) const SOURCES: Table<String, Source> =
             Column::flag("forwards", |_, source| source.forwards),
             Column::flag("is_paused", |_, source| source.is_paused),
         ]);
+/// The keys behind the administrator who lets a source write. It is a row of its own, since a revocation deletes it.
+pub(crate) const PERMITS: Table<String, Lineage> =
+    Table::<String, Lineage>::new("federation_permits", "_sys:federation/permit/{}")
+        .credentials("followed cluster", |name, lineage| (name.clone(), lineage));
+/// A random number from each leader. It tells histories apart that have the same revisions, as after the return of
+/// an old data folder.
+pub(crate) const MARK: Table<Only, u64> = Table::new("federation_mark", "_sys:federation/mark");
 pub(crate) const HEARD: Table<String, Heard> =
     Table::<String, Heard>::new("federation_contacts", "_sys:federation/heard/{}")
         .key_columns(1)
@@ -160,8 +169,9 @@ pub(crate) const CLAIMS: Table<(String, Key), Claim> =
 /// An index of the claims that are conflicts.
 pub(crate) const CONFLICTS: Table<(String, Key), Bytes> =
     Table::raw("federation_conflicts", "_sys:federation/conflict/{}/{}");
-pub(crate) const TABLES: &[&dyn AnyTable] =
-    &[&IDENTITY, &ADDED, &SHARES, &SOURCES, &HEARD, &POSITIONS, &CLAIMS, &CONFLICTS];
+pub(crate) const TABLES: &[&dyn AnyTable] = &[
+    &IDENTITY, &ADDED, &SHARES, &SOURCES, &PERMITS, &MARK, &HEARD, &POSITIONS, &CLAIMS, &CONFLICTS,
+];
 
 pub(crate) type SourceRow = Row<String, Source>;
 pub(crate) type ClaimRow = Row<(String, Key), Claim>;

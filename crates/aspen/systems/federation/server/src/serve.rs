@@ -41,7 +41,7 @@ fn file(scratch: &Scratch) -> Result<Body> {
 
 /// The same answer for every reason, so that strangers learn no names.
 fn no_share() -> ApiError {
-    let text = "the share has ended, or its invitation has expired or was used by another cluster. Ask for a new invitation";
+    let text = "the share has ended, or its invitation has expired or was used by another cluster. Ask its operator to run \"federation unshare\" if the share is still listed, and to share again";
     ApiError::new(ErrorCode::Unauthorized, text)
 }
 
@@ -171,16 +171,13 @@ impl Federation {
                 body(&self.welcome(letter, &announcement, session).await?)
             }
             Question::Leave {} => return self.leave(letter).await.map(|()| body(&true)),
-            Question::Keys { items, generation: known, read } => {
+            Question::Keys { items, generation, read } => {
                 require(&items)?;
                 let identity = IDENTITY.get(store, &Only).await?.ok_or_else(no_share)?;
-                let generation = identity.revision.max(site.era().await?).0;
-                if known.is_some_and(|known| known != generation) {
-                    return Err(other_history());
-                }
+                let era = identity.revision.max(site.era().await?).0;
                 share.check_history(&read)?;
                 let prefixes = &rows::prefixes(&items, &Prefix::ALL)?;
-                body(&Export { store, prefixes, generation }.read(read).await?)
+                body(&Export { store, prefixes, era }.read(generation, read).await?)
             }
             Question::LargeValue { key, revision } => {
                 let (prefixes, read) = (
@@ -188,7 +185,7 @@ impl Federation {
                     Read::Fetch { revision, keys: vec![key] },
                 );
                 share.check_history(&read)?;
-                let page = Export { store, prefixes, generation: 0 }.read(read).await?;
+                let page = Export { store, prefixes, era: 0 }.read(None, read).await?;
                 file(
                     &files::read_blob(
                         site,
@@ -199,12 +196,16 @@ impl Federation {
             }
             Question::Versions { items, known } => {
                 require(&items)?;
-                body(&things::next_versions(site, &items, &known).await?)
+                body(&things::next_versions(site, share, &items, &known).await?)
             }
             Question::Export { item, summary } => {
                 require(core::slice::from_ref(&item))?;
                 let scratch = Scratch::new(site)?;
                 things::kind_of(site, &item)?.export(&item.name, summary, scratch.path()).await?;
+                // Afterwards, since the thing may have been replaced meanwhile.
+                if things::versions(site, &[item], Some(share)).await?.revisions == [None] {
+                    return Err(forbidden("it was removed"));
+                }
                 file(&scratch)?
             }
             Question::Call { call } => {
@@ -263,10 +264,6 @@ impl Federation {
 impl ShareRow {
     /// Keeps a follower from values that were deleted before they were shared.
     fn check_history(&self, read: &Read) -> Result<()> {
-        let revision = match *read {
-            Read::List { revision, .. } => revision,
-            Read::Changes { after: revision, .. } | Read::Fetch { revision, .. } => Some(revision),
-        };
-        revision.is_none_or(|it| it >= self.since).then_some(()).ok_or_else(other_history)
+        read.revision().is_none_or(|it| it >= self.since).then_some(()).ok_or_else(other_history)
     }
 }

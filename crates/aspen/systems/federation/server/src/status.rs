@@ -191,9 +191,7 @@ impl Federation {
     ) -> Result<PluginReply> {
         let item = Item { kind: ItemKind::Plugin, name: call.plugin.to_string() };
         let mut sources = rows::sources(&self.site.store, None).await?;
-        sources.retain(|it| {
-            it.value.forwards && !it.value.is_paused && it.value.invitation.items.contains(&item)
-        });
+        sources.retain(|it| it.value.forwards && it.value.invitation.items.contains(&item));
         sources.sort_by_key(|it| it.value.priority);
         let mut failure =
             ApiError::new(ErrorCode::NotFound, format!("no other cluster offers the {item}"));
@@ -204,7 +202,7 @@ impl Federation {
             let Some(link) = self.progress_of(source, |it| it.link.upgrade()).flatten() else {
                 failure = explain(
                     ErrorCode::CapabilityUnavailable,
-                    "it is not connected. See: aspen-cli federation status",
+                    "it is paused or not connected. See: aspen-cli federation status",
                 );
                 continue;
             };

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aspen_api::codec::Wire;
 use aspen_api::kv::{ReadChanges, ScanKeys, Transact, TransactionOperation, WriteOperation};
 use aspen_api::{ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision, SecretText};
 use aspen_blobs::Hold;
@@ -17,11 +18,11 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{RngCore, SeedableRng};
 
 use crate::Result;
-use crate::export::{Export, other_history};
+use crate::export::Export;
 use crate::keys::{Keys, Remote};
 use crate::mirror::Mirror;
-use crate::protocol::{Entry, Page, Read, unavailable};
-use crate::rows::{CONFLICTS, SOURCES, Source};
+use crate::protocol::{Entry, Letter, Page, Question, Read, unavailable};
+use crate::rows::{CLAIMS, CONFLICTS, Claim, SOURCES, Source};
 
 pub(crate) fn store() -> AnyStore {
     AnyStore::new(Store(Arc::new(MemoryStore::new())))
@@ -64,12 +65,9 @@ impl Remote for Fake {
     async fn read(&self, known: Option<u64>, read: Read) -> Result<Page> {
         // The follower reads its own changes meanwhile.
         tokio::task::yield_now().await;
-        if known.is_some_and(|known| known != self.generation) {
-            return Err(other_history());
-        }
         let prefixes = &crate::rows::prefixes(&invitation().items, &Prefix::ALL)?;
-        let export = Export { store: &self.store, prefixes, generation: self.generation };
-        (self.tamper)(&read, export.read(read.clone()).await?)
+        let export = Export { store: &self.store, prefixes, era: self.generation };
+        (self.tamper)(&read, export.read(known, read.clone()).await?)
     }
 
     async fn copy_blob(&self, _: &Key, _: Revision, _: Reference) -> Result<Option<Hold>> {
@@ -255,4 +253,29 @@ async fn a_former_leader_applies_nothing() {
     new.apply(&set("new"), 1, |_| ()).await.unwrap();
     former.apply(&set("old"), 1, |_| ()).await.unwrap_err();
     assert_eq!(contents(&here).await.0[&key("k/a")], "new");
+}
+
+#[test]
+fn messages_and_rows_keep_their_bytes() {
+    let read = Read::Fetch { revision: Revision(5), keys: vec![key("k")] };
+    let question =
+        Question::Keys { items: vec![item(ItemKind::Keys, "p")], generation: Some(9), read };
+    let letter = Letter {
+        cluster: EntityId([7; 32]),
+        proof: "s".into(),
+        share: "b".into(),
+        number: 2,
+        question,
+    };
+    assert_eq!(
+        letter.to_bytes().slice(32..),
+        b"\x01s\x01b\x02\x03\x01\x01\x01p\x01\x09\x03\x05\x01\x01k"[..]
+    );
+    let entries = vec![Entry { key: key("k"), value: Some("v".into()) }];
+    let page =
+        Page { entries, generation: 9, revision: Revision(5), through: None, is_newest: true };
+    assert_eq!(page.to_bytes(), b"\x01\x01k\x01\x01v\x09\x05\0\x01"[..]);
+    let claim =
+        CLAIMS.set(&("a".into(), key("k/a")), &Claim { digest: "d".into(), is_conflict: true });
+    assert_eq!(claim, Ok(WriteOperation::set(key("__aspen_origin:a/k/a"), "\x01d\x01")));
 }

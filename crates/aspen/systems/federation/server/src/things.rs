@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aspen_api::kv::ReadChanges;
 use aspen_api::{Key, KeyValueStore, Revision, Scope, invalid};
 use aspen_federation::{Item, ItemKind, SourceState};
-use aspen_part::{Shareable, Site};
+use aspen_part::{Shareable, Site, SourceId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use crate::limits::{THING_RETRY, WAIT};
 use crate::link::Link;
 use crate::progress::{Outcome, Progress};
 use crate::protocol::{Question, Versions, forbidden};
+use crate::rows::ShareRow;
 use crate::{Result, rows};
 
 pub(crate) fn scope_of(item: &Item) -> Option<Scope> {
@@ -36,25 +37,39 @@ pub(crate) fn row_of(site: &Site, item: &Item) -> Result<Key> {
     kind_of(site, item)?.row(&item.name)
 }
 
-async fn versions(site: &Site, keys: &[Key]) -> Result<Versions> {
-    let mut revisions = Vec::new();
-    while revisions.len() < keys.len() {
-        let rows = rows::read_first(&site.store, &keys[revisions.len()..], None).await?;
-        revisions.extend(rows.into_iter().map(|row| row.map(|it| it.mod_revision)));
+/// With a share, a thing is absent if it has only the name of a shared thing.
+pub(crate) async fn versions(
+    site: &Site,
+    items: &[Item],
+    share: Option<&ShareRow>,
+) -> Result<Versions> {
+    let (keys, mut found) =
+        (items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?, Vec::new());
+    while found.len() < keys.len() {
+        found.extend(rows::read_first(&site.store, &keys[found.len()..], None).await?);
     }
-    Ok(Versions { revisions })
+    let is_shared = |item, created| {
+        share.is_none_or(|it| {
+            it.items.iter().zip(&it.named).any(|(one, at)| one == item && created <= *at)
+        })
+    };
+    let revisions = found.into_iter().zip(items).map(|(row, item)| {
+        row.filter(|it| is_shared(item, it.create_revision)).map(|it| it.mod_revision)
+    });
+    Ok(Versions { revisions: revisions.collect() })
 }
 
 /// At the source: the versions of things, once they differ from `known` or the wait is over.
 pub(crate) async fn next_versions(
     site: &Site,
+    share: &ShareRow,
     items: &[Item],
     known: &Versions,
 ) -> Result<Versions> {
     let keys = items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?;
     let first = keys.first().ok_or_else(|| invalid("nothing is named"))?;
     let from = Revision(site.store.get(first.clone()).await?.revision.0 + 1);
-    let now = versions(site, &keys).await?;
+    let now = versions(site, items, Some(share)).await?;
     if now != *known {
         return Ok(now);
     }
@@ -66,7 +81,7 @@ pub(crate) async fn next_versions(
         }));
     }
     waits.next().await.transpose()?;
-    versions(site, &keys).await
+    versions(site, items, Some(share)).await
 }
 
 /// The last attempt to copy a thing.
@@ -75,18 +90,14 @@ struct Attempt {
     remote: Option<Revision>,
     local: Option<Revision>,
     failed_at: Option<Instant>,
-    has_conflicts: bool,
 }
 
 impl Attempt {
     fn is_due(&self, remote: Option<Revision>, local: Option<Revision>) -> bool {
         match self.failed_at {
             Some(at) => at.elapsed() > THING_RETRY,
-            // A local change can end a conflict.
-            None => {
-                remote != self.remote
-                    || (local != self.local && (self.has_conflicts || local.is_none()))
-            }
+            // A local change can end a conflict, or empty the copy.
+            None => (remote, local) != (self.remote, self.local),
         }
     }
 }
@@ -95,7 +106,7 @@ impl Attempt {
 pub(crate) async fn follow(
     site: &Site,
     link: &Link,
-    source: &str,
+    source: SourceId<'_>,
     progress: &Progress,
 ) -> Result<()> {
     let items: Vec<_> =
@@ -103,7 +114,6 @@ pub(crate) async fn follow(
     if items.is_empty() {
         return Ok(());
     }
-    let keys = items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?;
     let (mut known, mut attempts) =
         (Versions { revisions: Vec::new() }, vec![None::<Attempt>; items.len()]);
     loop {
@@ -111,13 +121,15 @@ pub(crate) async fn follow(
         if known.revisions.len() != items.len() {
             return Err(forbidden("the source answers about other things than it was asked for"));
         }
-        let here = versions(site, &keys).await?.revisions;
+        let here = versions(site, &items, None).await?.revisions;
         for (place, item) in items.iter().enumerate() {
             let (remote, local) = (known.revisions[place], here[place]);
             if attempts[place].as_ref().is_some_and(|last| !last.is_due(remote, local)) {
                 continue;
             }
-            progress.set_things(SourceState::CatchingUp);
+            if attempts[place].as_ref().is_none_or(|last| last.remote != remote) {
+                progress.set_things(SourceState::CatchingUp);
+            }
             let outcome = match (remote, local) {
                 (Some(_), _) => copy(site, link, source, item).await,
                 (None, Some(_)) => {
@@ -125,25 +137,15 @@ pub(crate) async fn follow(
                 }
                 (None, None) => Ok(Vec::new()),
             };
-            let has_conflicts = outcome.as_ref().is_ok_and(|it| !it.is_empty());
-            let local = if has_conflicts {
-                local
-            } else {
-                versions(site, &keys[place..=place]).await?.revisions[0]
-            };
-            attempts[place] = Some(Attempt {
-                remote,
-                local,
-                failed_at: outcome.is_err().then(Instant::now),
-                has_conflicts,
-            });
+            attempts[place] =
+                Some(Attempt { remote, local, failed_at: outcome.is_err().then(Instant::now) });
             progress.set_outcome(item, outcome);
         }
         progress.set_things(SourceState::Current);
     }
 }
 
-async fn copy(site: &Site, link: &Link, source: &str, item: &Item) -> Outcome {
+async fn copy(site: &Site, link: &Link, source: SourceId<'_>, item: &Item) -> Outcome {
     let kind = kind_of(site, item)?;
     let export = Question::Export { item: item.clone(), summary: kind.summary(&item.name).await? };
     let file = Scratch::download(site, link, export, kind.max_export_bytes()).await?;

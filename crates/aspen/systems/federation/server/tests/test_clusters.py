@@ -130,3 +130,33 @@ class Outages(Network):
         berlin.follow(paris, "")
         self.assertEqual(berlin.keys("config/"), backed_up | {"config/own": "1"})
         self.assertEqual(berlin.json("kv", "get", "config/same")["mod_revision"], same)
+
+    def test_a_follower_notices_that_its_source_has_an_old_folder(self):
+        paris, berlin = self.cluster("paris", 1), self.cluster("berlin", 1)
+        berlin.follow(paris, "--keys config/")
+        paris.kill(0)
+        paris.run("cp", "-a", "n0", "old")
+        paris.restart()
+        paris.cli("kv", "set", "config/lost", "1")
+        eventually(lambda: berlin.keys("config/"))
+        berlin.cli("federation", "pause", "paris")
+        paris.kill(0)
+        paris.run("sh", "-c", "rm -r n0 && mv old n0")
+        paris.restart()
+        for number in range(30):
+            paris.cli("kv", "set", f"config/{number}", "1")
+        berlin.cli("federation", "resume", "paris")
+        eventually(lambda: berlin.keys("config/") == paris.keys("config/"))
+
+
+class Rights(Network):
+    def test_a_source_ends_with_the_administrator_who_added_it(self):
+        paris, berlin = self.cluster("paris", 1), self.cluster("berlin", 1)
+        token = berlin.cli("-q", "token", "create", "mal", "--capability", "admin").strip()
+        berlin.follow(paris, "--keys config/", "--token", token)
+        berlin.cli("token", "revoke", "mal")
+        eventually(lambda: berlin.source(paris)["state"] == "ended")
+        paris.cli("kv", "set", "config/a", "1")
+        self.assertEqual(berlin.keys("config/"), {})
+        berlin.cli("federation", "resume", "paris")
+        eventually(lambda: berlin.keys("config/"))

@@ -20,7 +20,7 @@ use aspen_api::codec::Wire;
 use aspen_api::service::BoxFuture;
 use aspen_api::{ErrorCode, Key, Scope, record};
 use aspen_forge::{Branch, InvalidName, Oid, RefName, RepoId, RepoName};
-use aspen_part::Shareable;
+use aspen_part::{Shareable, SourceId};
 use bytes::Bytes;
 
 use crate::edit::Edit;
@@ -154,7 +154,7 @@ impl Shareable for SharedRepos {
     fn import<'a>(
         &'a self,
         name: &'a str,
-        source: &'a str,
+        source: SourceId<'a>,
         file: &'a Path,
     ) -> BoxFuture<'a, ApiResult<Vec<String>>> {
         Box::pin(async move { import::run(&self.0, repo_name(name)?, source, file).await })

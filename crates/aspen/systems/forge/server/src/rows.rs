@@ -156,6 +156,10 @@ record! {
         pub version: u64,
         /// The default branch, if this cluster chose it.
         pub default_branch: Option<Branch>,
+        /// The source's [`since`](aspen_part::SourceId::since).
+        pub since: u64,
+        /// The id of the source's content.
+        pub copy: Option<RepoId>,
     }
 
     /// A ref of another cluster, as the last import saw it.
@@ -166,6 +170,8 @@ record! {
         pub is_merged: bool,
         /// The copies that the last value taken from this cluster passed through, by the ids of their content.
         pub route: Vec<RepoId> [MAX_REF_HOPS],
+        /// Whether that value built on a value from elsewhere, which a rewind or a deletion would lose.
+        pub has_other_commits: bool,
     }
 
     /// The open patch of a branch.

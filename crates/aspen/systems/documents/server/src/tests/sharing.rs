@@ -9,7 +9,11 @@ use crate::rows::DOCUMENTS;
 async fn copy(from: &Node, to: &Node, name: &str) -> usize {
     let file = tempfile::NamedTempFile::new().unwrap();
     from.library.export("a", to.library.summary(name).await.unwrap(), file.path()).await.unwrap();
-    to.library.import(name, "source", file.path()).await.unwrap().len()
+    to.library
+        .import(name, aspen_part::SourceId { name: "source", since: 1 }, file.path())
+        .await
+        .unwrap()
+        .len()
 }
 
 #[tokio::test]

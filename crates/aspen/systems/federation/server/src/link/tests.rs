@@ -30,6 +30,7 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
             (invitation.clone(), Default::default());
         let row = ShareRow {
             items,
+            named: Vec::new(),
             since: revision,
             via,
             secret,

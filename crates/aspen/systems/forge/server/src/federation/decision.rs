@@ -1,6 +1,6 @@
 //! What an import does with one ref.
 //!
-//! Invariants: only the source that set a ref rewinds or deletes it; a value that the source got from this copy
+//! Invariants: only the source that gave a ref all its values rewinds or deletes it; a value that the source got from this copy
 //! never undoes a local change.
 
 use aspen_forge::Oid;
@@ -33,13 +33,19 @@ pub(super) enum Decision {
 }
 
 impl RefState {
+    pub(super) fn has_other_commits(&self) -> bool {
+        self.local.is_some()
+            && (!self.is_from_source
+                || self.known.as_ref().is_some_and(|row| row.has_other_commits))
+    }
+
     pub(super) async fn decide(&self, git: &Git) -> ApiResult<Decision> {
         let conflict = |why: &str| Decision::Conflict(why.to_owned());
         // After a restore, each of two clusters can have its value from the other. Their histories decide then.
         Ok(match (self.local, self.remote) {
             _ if self.is_echo && !self.is_from_source => Decision::Ignore,
             (local, remote) if local == remote => Decision::Keep,
-            _ if self.is_from_source && !self.is_echo => Decision::Follow,
+            _ if !self.has_other_commits() && !self.is_echo => Decision::Follow,
             (None, _) => Decision::Follow,
             (Some(_), None) => conflict("it was changed here"),
             _ if self.name.starts_with("refs/tags/") => conflict("the local tag differs"),

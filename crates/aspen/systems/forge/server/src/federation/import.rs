@@ -8,9 +8,10 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_api::ErrorCode;
+use aspen_api::{ErrorCode, KeyValueStore};
 use aspen_forge::requests::NewSettings;
 use aspen_forge::{Branch, Holder, RepoId, RepoName, RepoSettings};
+use aspen_part::SourceId;
 
 use super::decision::{Decision, RefState};
 use super::{ExportedRef, Header};
@@ -30,6 +31,7 @@ struct Import {
     push: Push,
     /// The id of the source's content.
     copy: RepoId,
+    since: u64,
     refs: BTreeMap<String, ExportedRef>,
     /// The source's default branch, if that exists.
     default_branch: Option<Branch>,
@@ -41,9 +43,10 @@ struct Import {
 pub(super) async fn run(
     forge: &Arc<Forge>,
     repo: RepoName,
-    source: &str,
+    source: SourceId<'_>,
     file: &Path,
 ) -> ApiResult<Vec<String>> {
+    let SourceId { name: source, since } = source;
     let name = format!("cluster:{source}").parse::<Holder>().ok().filter(|_| !source.contains('/'));
     let name = name.ok_or_else(|| invalid("invalid name of a source"))?;
     let _turn = forge.program.push_turn(name.as_str()).await?;
@@ -63,8 +66,15 @@ pub(super) async fn run(
         header.refs.into_iter().map(|one| (one.name.to_string(), one)).collect();
     let default_branch =
         Some(header.default_branch).filter(|branch| refs.contains_key(branch.to_ref().as_str()));
-    let mut import =
-        Import { push, copy: header.copy, refs, default_branch, version: header.follower_version };
+    let mut import = Import {
+        push,
+        copy: header.copy,
+        since,
+        refs,
+        default_branch,
+        version: header.follower_version,
+    };
+    import.forget_namesake().await?;
     let pending = import.pending().await?;
     let objects = check_pack(forge, &open.git, &pending, pack).await?;
     import.commit_all(&pending, objects).await
@@ -121,6 +131,19 @@ impl Import {
         edit.starts_pipelines = false;
         let cache = edit.load_refs().await?;
         Ok((edit, cache))
+    }
+
+    /// Makes the refs local that came under the source's name from another cluster, or from another repository.
+    async fn forget_namesake(&self) -> ApiResult<()> {
+        let (store, key) = (&self.push.forge.site.store, self.source_key());
+        let known = SOURCES.get(store, &key).await?;
+        if known
+            .is_some_and(|row| (row.value.since, row.value.copy) != (self.since, Some(self.copy)))
+        {
+            SOURCE_REFS.scan().under(&key).clear(store).await?;
+            store.write(vec![SOURCES.delete(&key)?]).await?;
+        }
+        Ok(())
     }
 
     /// The refs that have changed at the source or are in conflict. Deletions come first: they free names.
@@ -199,7 +222,11 @@ impl Import {
             }
             edit.outdate_caches();
             let version = edit.row.version;
-            edit.set(&SOURCES, &self.source_key(), &SourceRow { version, default_branch });
+            edit.set(
+                &SOURCES,
+                &self.source_key(),
+                &SourceRow { version, default_branch, since: self.since, copy: Some(self.copy) },
+            );
             if edit.commit(&mut objects.stored).await? {
                 self.version = version;
                 return Ok(conflicts);
@@ -229,7 +256,8 @@ impl Import {
             name: command.name.clone(),
             local: local.as_ref().map(|row| row.oid),
             remote: command.new,
-            is_from_source: local.is_some_and(|row| row.pusher == self.push.actor),
+            is_from_source: local.is_some_and(|row| row.pusher == self.push.actor)
+                && known.as_ref().is_some_and(|row| !row.route.is_empty()),
             is_echo: self.is_echo(&command.name),
             known,
         });
@@ -275,6 +303,7 @@ impl Import {
     fn record(&self, edit: &mut Edit, state: &RefState, decision: Decision) -> Option<String> {
         let exported = self.refs.get(&state.name);
         let mut route = state.known.as_ref().map(|row| row.route.clone()).unwrap_or_default();
+        let has_other_commits = state.has_other_commits();
         let conflict = match decision {
             Decision::Ignore => return None,
             Decision::Keep => None,
@@ -286,7 +315,12 @@ impl Import {
             Decision::Conflict(why) => Some(state.describe_conflict(&why)),
         };
         let key = self.ref_key(&state.name);
-        match state.remote.map(|oid| SourceRefRow { oid, is_merged: conflict.is_none(), route }) {
+        match state.remote.map(|oid| SourceRefRow {
+            oid,
+            is_merged: conflict.is_none(),
+            route,
+            has_other_commits,
+        }) {
             row if row == state.known => {}
             Some(row) => edit.set(&SOURCE_REFS, &key, &row),
             // A later import tries the rejected deletion again.

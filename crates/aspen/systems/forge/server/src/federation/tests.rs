@@ -99,7 +99,7 @@ impl Cluster {
     }
 
     async fn import(&self, file: &NamedTempFile) -> ApiResult<Vec<String>> {
-        self.0.import(REPO, "other", file.path()).await
+        self.0.import(REPO, SourceId { name: "other", since: 1 }, file.path()).await
     }
 
     /// Returns the number of conflicts, and checks that a second import changes nothing.
@@ -164,6 +164,39 @@ async fn local_changes_stay_and_a_merge_ends_the_conflict() {
         paris.set(TAG, value).await;
         assert_eq!((berlin.follow(&paris).await, berlin.get(TAG).await), (1, Some(first)));
     }
+}
+
+#[tokio::test]
+async fn a_namesake_of_the_source_or_of_its_repository_overwrites_nothing() {
+    for is_same_repo in [false, true] {
+        let (paris, berlin, first) = pair().await;
+        paris.set(TAG, Some(first)).await;
+        berlin.follow(&paris).await;
+        paris.set(TAG, None).await;
+        let (before, (source, since)) =
+            (berlin.edit().await.refs, if is_same_repo { (paris, 2) } else { (pair().await.0, 1) });
+        source.commit_with(MAIN, "", &[]).await;
+        for _ in 0..2 {
+            let file = berlin.fetch(&source).await;
+            let conflicts = berlin
+                .0
+                .import(REPO, SourceId { name: "other", since }, file.path())
+                .await
+                .unwrap();
+            assert_eq!((conflicts.len(), &berlin.edit().await.refs), (1, &before));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_source_cannot_drop_local_commits_that_it_has_built_on() {
+    let (paris, berlin, first) = pair().await;
+    let ours = berlin.commit(TOPIC, first).await;
+    paris.follow(&berlin).await;
+    let theirs = paris.commit(TOPIC, ours).await;
+    assert_eq!(berlin.follow(&paris).await, 0);
+    paris.set(TOPIC, None).await;
+    assert_eq!((berlin.follow(&paris).await, berlin.get(TOPIC).await), (1, Some(theirs)));
 }
 
 #[tokio::test]
@@ -269,10 +302,12 @@ fn encodings_keep_their_bytes() {
     let (oid, route, branch) = (Oid([9; 20]), vec![RepoId(3)], "m".parse::<Branch>().unwrap());
     let around = |start: &[u8], end: &[u8]| [start, &oid.0, end].concat();
     assert_eq!(CopySummary { version: 2, objects: vec![oid] }.to_bytes(), around(&[2, 1], &[]));
-    let row = rows::SourceRefRow { oid, is_merged: true, route: route.clone() };
-    assert_eq!(row.to_bytes(), around(&[], &[1, 1, 3]));
-    let row = rows::SourceRow { version: 2, default_branch: Some(branch.clone()) };
-    assert_eq!(row.to_bytes(), b"\x02\x01\x01m"[..]);
+    let row =
+        rows::SourceRefRow { oid, is_merged: true, route: route.clone(), has_other_commits: false };
+    assert_eq!(row.to_bytes(), around(&[], &[1, 1, 3, 0]));
+    let row =
+        rows::SourceRow { version: 2, default_branch: Some(branch.clone()), since: 3, copy: None };
+    assert_eq!(row.to_bytes(), b"\x02\x01\x01m\x03\0"[..]);
     let refs = vec![ExportedRef { name: branch.to_ref(), oid, route }];
     let header = Header { copy: RepoId(1), follower_version: 2, default_branch: branch, refs };
     assert_eq!(header.to_bytes(), around(b"\x01\x02\x01m\x01\x0crefs/heads/m", &[1, 3]));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
 use aspen_api::{ClusterTicket, MeshKey, MeshTicket};
+use aspen_federation::{Contact, Invitation, Item, ItemKind};
 use aspen_secrets::ROOT_TOKEN_FILE;
 use tempfile::TempDir;
 
@@ -276,6 +277,17 @@ const COMMANDS: &[(&str, i32)] = &[
     ("index ls", 0),
     ("index rm owner", 0),
     ("index rm owner", NOT_FOUND),
+    ("federation name paris", 0),
+    ("federation share --keys a/ --with berlin", 0),
+    ("federation follow INVITATION", USAGE),
+    ("federation status", 0),
+    ("federation ls", 0),
+    ("federation unshare none", NOT_FOUND),
+    ("federation unfollow none", NOT_FOUND),
+    ("federation set none --priority 1", NOT_FOUND),
+    ("federation pause none", NOT_FOUND),
+    ("federation resume none", NOT_FOUND),
+    ("federation conflicts none", NOT_FOUND),
     ("repo show team/none", NOT_FOUND),
     ("repo set team/none --approvals 1", NOT_FOUND),
     ("repo rm team/none --yes", NOT_FOUND),
@@ -371,6 +383,19 @@ const TRANSACTION: &[u8] =
 /// The hash of no blob.
 const NO_BLOB: &str = "abababababababababababababababababababababababababababababababab";
 
+/// The word `INVITATION`: an offer of keys that belong to a service.
+fn hostile_invitation() -> Invitation {
+    Invitation {
+        name: "a".into(),
+        key: net_node::EntityId([1; 32]),
+        contact: Contact { guest_key: vec![1; 32].into(), members: Vec::new() },
+        relay: None,
+        share: "b".into(),
+        secret: aspen_api::SecretText::new("c".into()),
+        items: vec![Item { kind: ItemKind::Keys, name: "_sys:".into() }],
+    }
+}
+
 /// What to type for a command.
 struct Typed {
     token: String,
@@ -400,12 +425,14 @@ impl Typed {
     }
 
     fn run(&self, cli: &Cli, command: &str, more: &[&str]) -> Ran {
+        let invitation = hostile_invitation().to_text();
         let words = command.split(' ').map(|word| match word {
             "TOKEN" => &self.token,
             "PEER" => &self.peer,
             "FILE" => &self.file,
             "NEW" => &self.new,
             "FOLDER" => &self.folder,
+            "INVITATION" => invitation.expose(),
             "HASH" => NO_BLOB,
             word => word,
         });

@@ -98,7 +98,7 @@ impl<R: Remote> Keys<'_, R> {
             next = applied.and(ahead)?;
             (self.report)(SourceState::Copying);
         }
-        self.mirror.save().await
+        Ok(())
     }
 
     async fn copy_page(&mut self, page: Page) -> Result<()> {
@@ -131,7 +131,9 @@ impl<R: Remote> Keys<'_, R> {
             (it.generation, it.revision) = (page.generation, Some(page.revision));
             it.copied_through.clone_from(&page.through);
         };
-        self.apply(&page, STEP_KEYS, advance).await.map(drop)
+        self.apply(&page, STEP_KEYS, advance).await?;
+        // A page without differences has written nothing.
+        self.mirror.save().await
     }
 
     async fn follow(&mut self, waits: bool) -> Result<bool> {

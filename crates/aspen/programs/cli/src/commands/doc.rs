@@ -30,7 +30,10 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
     };
     match command {
         DocCommand::Create { name, content } => Ok(with_url(
-            &client.send(CreateDocument { name, json: typed(content)? }).await.map_err(taken)?,
+            &client
+                .send(CreateDocument { name, json: fitted(typed(content)?)? })
+                .await
+                .map_err(taken)?,
         )),
         DocCommand::Get { name, path, at } => {
             let found =
@@ -40,7 +43,7 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
             Ok(Outcome::new(json!({ "value": value, "heads": texts(&found.heads) }), text))
         }
         DocCommand::Set { name, path, value, text, message } => {
-            edit(name, path, Some(to_json(typed(value)?, text)?), message).await
+            edit(name, path, Some(fitted(to_json(typed(value)?, text)?)?), message).await
         }
         DocCommand::Unset { name, path, message } => edit(name, path, None, message).await,
         DocCommand::Ls { prefix } => list(client, prefix.unwrap_or_default()).await,
@@ -64,7 +67,10 @@ pub(super) async fn run(client: &Client, command: DocCommand) -> Result<Outcome,
         }
         DocCommand::Export { name, file, json } => export(client, name, &file, json).await,
         DocCommand::Import { name, file, url } => {
-            let file = input::read(&file, MAX_IMPORT_BYTES, "an import")?;
+            let file = input::read(&file, MAX_IMPORT_BYTES, "file")?;
+            if file.is_empty() {
+                return Err(Failure::usage("cannot import an empty file"));
+            }
             Ok(with_url(&upload(client, name, url, IfAbsent::Restore, file).await?))
         }
         DocCommand::Rm { name } => {
@@ -79,8 +85,25 @@ fn typed(argument: String) -> Result<String, Failure> {
     if argument != "-" {
         return Ok(argument);
     }
-    let bytes = input::read(Path::new("-"), MAX_WRITTEN_JSON_BYTES, "a value")?;
+    let bytes = input::read(Path::new("-"), MAX_IMPORT_BYTES, "value")?;
     String::from_utf8(bytes).map_err(|_| Failure::usage("the value is not UTF-8"))
+}
+
+/// Removes the indentation of JSON that is too large with it.
+fn fitted(mut json: String) -> Result<String, Failure> {
+    if json.len() > MAX_WRITTEN_JSON_BYTES
+        && let Ok(value) = parse_json(&json)
+    {
+        json = value.to_string();
+    }
+    if json.len() > MAX_WRITTEN_JSON_BYTES {
+        let most = MAX_WRITTEN_JSON_BYTES >> 20;
+        let text = format!(
+            "one command writes at most {most} MiB of JSON. Write it in parts with `doc set`"
+        );
+        return Err(ApiError::new(ErrorCode::TooLarge, text).into());
+    }
+    Ok(json)
 }
 
 fn to_json(value: String, is_text: bool) -> Result<String, Failure> {
@@ -94,7 +117,7 @@ fn to_json(value: String, is_text: bool) -> Result<String, Failure> {
 }
 
 fn value_of(found: &DocumentValue) -> Result<Value, Failure> {
-    serde_json::from_str(&found.json)
+    parse_json(&found.json)
         .map_err(|error| Failure::other(format!("the node sent invalid JSON: {error}")))
 }
 

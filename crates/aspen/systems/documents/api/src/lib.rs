@@ -5,10 +5,12 @@
 //! and changes as Automerge's bytes.
 
 mod ids;
+mod json;
 pub mod limits;
 mod requests;
 #[cfg(test)]
 mod tests;
 
 pub use ids::{ChangeId, DocumentId, check_name};
+pub use json::parse_json;
 pub use requests::*;

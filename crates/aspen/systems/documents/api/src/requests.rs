@@ -21,7 +21,7 @@ numbers! {
         Fail = 0 as "fail",
         /// It creates the document, unless a removed document had its id.
         Create = 1 as "create",
-        /// It also brings back a removed document with this name and id.
+        /// It also brings back a removed document with this id. A new name needs `doc-admin` for the old one.
         Restore = 2 as "restore",
     }
 }

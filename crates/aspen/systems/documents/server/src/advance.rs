@@ -11,6 +11,7 @@ use crate::library::{has_change, heads_of};
 use crate::limits::{MAX_INLINE_SEGMENT_BYTES, MAX_SEGMENTS};
 use crate::measure::{Chunk, malformed, measure};
 use crate::rows::DocumentRow;
+use crate::validate::validate;
 use crate::write::Edit;
 
 /// Applies all chunks in one pass over the document.
@@ -64,6 +65,7 @@ pub(crate) fn advance(
     let (chunks, size) = measure(&segment)?;
     row.size.add(size)?;
     check_loadable(doc, &before, &chunks)?;
+    validate(doc, &chunks, row.size.operations)?;
     (row.about.heads, row.about.changes) = (heads_of(doc), row.size.changes);
     if row.about.heads.len() > MAX_HEADS {
         let text =

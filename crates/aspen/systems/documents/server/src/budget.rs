@@ -15,6 +15,8 @@ pub(crate) type Team = Option<String>;
 #[derive(Clone)]
 pub(crate) struct Budget {
     limit: u64,
+    /// Whether a team gets only half of what the others leave.
+    keeps_headroom: bool,
     used: Arc<Mutex<Used>>,
 }
 
@@ -33,7 +35,12 @@ pub(crate) struct Charge {
 
 impl Budget {
     pub(crate) fn new(limit: u64) -> Self {
-        Self { limit, used: Arc::default() }
+        Self { limit, keeps_headroom: false, used: Arc::default() }
+    }
+
+    /// For memory that the node cannot take back. Two teams must not fill it.
+    pub(crate) fn with_headroom(limit: u64) -> Self {
+        Self { keeps_headroom: true, ..Self::new(limit) }
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -56,12 +63,14 @@ impl Charge {
         let mut used = lock(&self.budget.used);
         let resized = |sum: u64| (sum - self.bytes).saturating_add(bytes);
         let own = self.team.as_ref().map_or(0, |team| resized(*used.teams.get(team).unwrap_or(&0)));
-        if resized(used.total) > self.budget.limit || own > self.budget.limit / 2 {
+        let (total, limit) = (resized(used.total), self.budget.limit);
+        let others = if self.budget.keeps_headroom { total - own } else { 0 };
+        if bytes > self.bytes && (total > limit || own > (limit - others) / 2) {
             let text =
                 "the node's memory for documents, or your team's share, is in use; try again";
             return Err(ApiError::new(ErrorCode::AtCapacity, text));
         }
-        used.total = resized(used.total);
+        used.total = total;
         match &self.team {
             Some(team) if own == 0 => used.teams.remove(team),
             Some(team) => used.teams.insert(team.clone(), own),

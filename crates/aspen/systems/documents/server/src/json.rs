@@ -2,8 +2,11 @@
 //!
 //! Strings are written as collaborative text, which is what Automerge's JavaScript package calls a string.
 
+use std::collections::HashSet;
+
 use aspen_api::{ApiError, ErrorCode, UnixMillis, invalid};
 use aspen_documents::limits::MAX_READ_JSON_BYTES;
+use aspen_documents::parse_json;
 use automerge::transaction::{CommitOptions, Transactable, Transaction};
 use automerge::{
     Automerge, AutomergeError, ObjId, ObjType, Prop, ROOT, ReadDoc, ScalarValue, Value,
@@ -11,11 +14,14 @@ use automerge::{
 use data_encoding::BASE64;
 use serde_json::{Value as Json, json};
 
+use crate::diff::Differ;
 use crate::limits::MAX_JSON_DEPTH;
 use crate::measure::malformed;
 
 /// The step that appends to a list (RFC 6901).
 const APPEND: &str = "-";
+/// The key that identifies an object in a list.
+const ID: &str = "id";
 
 fn steps(path: &str) -> Result<Vec<String>, ApiError> {
     match path.strip_prefix('/') {
@@ -66,7 +72,7 @@ pub(crate) fn get(doc: &Automerge, path: &str) -> Result<String, ApiError> {
 }
 
 fn print(
-    doc: &Automerge,
+    doc: &impl ReadDoc,
     (value, id): (Value<'_>, ObjId),
     depth: usize,
     out: &mut String,
@@ -122,7 +128,7 @@ pub(crate) fn edit(
     message: &str,
     now: UnixMillis,
 ) -> Result<(), ApiError> {
-    let value = json.map(serde_json::from_str::<Json>).transpose();
+    let value = json.map(parse_json).transpose();
     let (value, steps) =
         (value.map_err(|error| invalid(format!("invalid JSON: {error}")))?, steps(path)?);
     if steps.len() + value.as_ref().map_or(0, depth) > MAX_JSON_DEPTH {
@@ -135,7 +141,7 @@ pub(crate) fn edit(
     let mut txn = doc.transaction();
     match (steps.split_last(), value) {
         (None, Some(value @ Json::Object(_))) => {
-            fill(&mut txn, &ROOT, &value).map_err(malformed)?;
+            fill(&mut txn, &mut Differ::default(), &ROOT, &value).map_err(malformed)?;
         }
         (None, _) => return Err(invalid("a whole document is a JSON object, such as {}")),
         (Some(_), Some(value)) => set(&mut txn, &ROOT, &steps, value)?,
@@ -171,19 +177,36 @@ fn set(
             let wrap = |inner, step: &String| {
                 if step == APPEND { json!([inner]) } else { json!({ step: inner }) }
             };
-            put(txn, object, property, &rest.iter().rfold(value, wrap)).map_err(malformed)
+            put(txn, &mut Differ::default(), object, property, &rest.iter().rfold(value, wrap))
+                .map_err(malformed)
         }
     }
 }
 
-/// Writes a value. An object of the same type stays, so that concurrent edits inside it survive.
-fn put(
-    txn: &mut Transaction<'_>,
-    parent: &ObjId,
-    property: Prop,
-    value: &Json,
-) -> Result<(), AutomergeError> {
-    let new = match value {
+/// JSON in one spelling. Tools such as jq print `1.0` as `1`.
+fn canonical(value: &Json) -> Json {
+    match value {
+        Json::Array(items) => items.iter().map(canonical).collect(),
+        Json::Object(fields) => fields.iter().map(|(key, it)| (key, canonical(it))).collect(),
+        _ => match value.as_f64().filter(|_| value.is_f64()) {
+            Some(float) if float == float as i64 as f64 && float < i64::MAX as f64 => {
+                json!(float as i64)
+            }
+            _ => value.clone(),
+        },
+    }
+}
+
+/// A stored value as canonical JSON. `None` if it is too large to print.
+fn stored(doc: &impl ReadDoc, value: (Value<'_>, ObjId)) -> Option<Json> {
+    let mut out = String::new();
+    print(doc, value, MAX_JSON_DEPTH, &mut out).ok()?;
+    parse_json(&out).ok().as_ref().map(canonical)
+}
+
+/// A scalar, or the type of an object.
+fn shallow(value: &Json) -> Value<'static> {
+    match value {
         Json::Object(_) => Value::Object(ObjType::Map),
         Json::Array(_) => Value::Object(ObjType::List),
         Json::String(_) => Value::Object(ObjType::Text),
@@ -194,48 +217,120 @@ fn put(
             (None, Some(large)) => large.into(),
             (None, None) => number.as_f64().unwrap_or_default().into(),
         },
-    };
-    let object = match (txn.get(parent, property.clone())?, property, new) {
+    }
+}
+
+/// Writes a value. An object of the same type stays, so that concurrent edits inside it survive. A scalar with
+/// the same JSON stays too, and so keeps its type.
+fn put(
+    txn: &mut Transaction<'_>,
+    differ: &mut Differ,
+    parent: &ObjId,
+    property: Prop,
+    value: &Json,
+) -> Result<(), AutomergeError> {
+    let object = match (txn.get(parent, property.clone())?, property, shallow(value)) {
         (Some((old, id)), _, new @ Value::Object(_)) if old == new => id,
-        (None, Prop::Seq(end), Value::Object(kind)) => txn.insert_object(parent, end, kind)?,
-        (None, Prop::Seq(end), Value::Scalar(scalar)) => {
-            return txn.insert(parent, end, scalar.into_owned());
+        (Some((Value::Object(ObjType::Table), id)), ..) if value.is_object() => id,
+        (Some(old), ..)
+            if old.0.is_scalar() && stored(txn, old.clone()) == Some(canonical(value)) =>
+        {
+            return Ok(());
         }
+        (None, Prop::Seq(end), _) => return insert(txn, differ, parent, end, value),
         (_, property, Value::Object(kind)) => txn.put_object(parent, property, kind)?,
         (_, property, Value::Scalar(scalar)) => {
             return txn.put(parent, property, scalar.into_owned());
         }
     };
-    fill(txn, &object, value)
+    fill(txn, differ, &object, value)
+}
+
+fn insert(
+    txn: &mut Transaction<'_>,
+    differ: &mut Differ,
+    list: &ObjId,
+    index: usize,
+    value: &Json,
+) -> Result<(), AutomergeError> {
+    match shallow(value) {
+        Value::Scalar(scalar) => txn.insert(list, index, scalar.into_owned()),
+        Value::Object(kind) => {
+            let object = txn.insert_object(list, index, kind)?;
+            fill(txn, differ, &object, value)
+        }
+    }
 }
 
 /// Makes an object equal to a value of its type.
-fn fill(txn: &mut Transaction<'_>, object: &ObjId, value: &Json) -> Result<(), AutomergeError> {
+fn fill(
+    txn: &mut Transaction<'_>,
+    differ: &mut Differ,
+    object: &ObjId,
+    value: &Json,
+) -> Result<(), AutomergeError> {
     match value {
         Json::Object(fields) => {
             let gone: Vec<_> = txn.keys(object).filter(|key| !fields.contains_key(key)).collect();
             gone.into_iter().try_for_each(|key| txn.delete(object, key))?;
-            fields.iter().try_for_each(|(key, value)| put(txn, object, key.into(), value))
+            fields.iter().try_for_each(|(key, value)| put(txn, differ, object, key.into(), value))
         }
-        Json::Array(items) => {
-            (items.len()..txn.length(object))
-                .rev()
-                .try_for_each(|index| txn.delete(object, index))?;
-            items
-                .iter()
-                .enumerate()
-                .try_for_each(|(index, item)| put(txn, object, index.into(), item))
-        }
+        Json::Array(items) => fill_list(txn, differ, object, items),
         // Automerge's own diff takes quadratic time.
         Json::String(new) => {
             let [old, new] = [&txn.text(object)?, new].map(|text| text.chars().collect::<Vec<_>>());
-            let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-            let (old, new) = (&old[start..], &new[start..]);
-            let end =
-                old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-            let inserted: String = new[..new.len() - end].iter().collect();
-            txn.splice_text(object, start, (old.len() - end) as isize, &inserted)
+            if old.is_empty() {
+                return txn.splice_text(object, 0, 0, &String::from_iter(new));
+            }
+            differ.texts(&old, &new).into_iter().try_for_each(|(gone, added)| {
+                txn.splice_text(
+                    object,
+                    added.start,
+                    gone.len() as isize,
+                    &String::from_iter(&new[added]),
+                )
+            })
         }
         Json::Null | Json::Bool(_) | Json::Number(_) => Ok(()),
     }
+}
+
+/// An item stays if it is equal, or has the same unique id. Any other item may mean another thing, and must
+/// not get the concurrent edits of the item that it replaces.
+fn fill_list(
+    txn: &mut Transaction<'_>,
+    differ: &mut Differ,
+    list: &ObjId,
+    items: &[Json],
+) -> Result<(), AutomergeError> {
+    let describe = |item: Json| {
+        (item.get(ID).filter(|id| !id.is_null()).map(Json::to_string), item.to_string())
+    };
+    let old = txn.list_range(list, ..).map(|item| {
+        let id = item.id();
+        stored(txn, (item.value.into_value(), id)).map(describe).unwrap_or_default()
+    });
+    let sides: [Vec<_>; 2] = [old.collect(), items.iter().map(canonical).map(describe).collect()];
+    let mut repeated = HashSet::new();
+    for side in &sides {
+        let mut seen = HashSet::new();
+        repeated.extend(side.iter().flat_map(|(id, _)| id).filter(|id| !seen.insert(*id)));
+    }
+    let [old, new]: [Vec<_>; 2] = sides.each_ref().map(|side| {
+        side.iter()
+            .map(|(id, json)| id.as_ref().filter(|id| !repeated.contains(id)).ok_or(json))
+            .collect()
+    });
+    let (end, mut next) = ((old.len()..old.len(), new.len()..new.len()), (0, 0));
+    for (gone, added) in differ.lists(&old, &new).into_iter().chain([end]) {
+        for (was, index) in (next.0..gone.start).zip(next.1..) {
+            if sides[0][was] != sides[1][index] {
+                put(txn, differ, list, index.into(), &items[index])?;
+            }
+        }
+        next = (gone.end, added.end);
+        (0..gone.len()).rev().try_for_each(|offset| txn.delete(list, added.start + offset))?;
+        added.into_iter().try_for_each(|index| insert(txn, differ, list, index, &items[index]))?;
+    }
+    Ok(())
 }

@@ -8,6 +8,7 @@
 
 mod advance;
 mod budget;
+mod diff;
 mod json;
 mod library;
 pub mod limits;
@@ -20,6 +21,7 @@ mod share;
 mod socket;
 #[cfg(test)]
 mod tests;
+mod validate;
 mod write;
 
 use std::sync::Arc;

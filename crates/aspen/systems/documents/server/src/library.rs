@@ -85,7 +85,7 @@ impl Library {
             site: site.clone(),
             slots: Mutex::default(),
             memory: Budget::new(MAX_LOADED_MEMORY),
-            sync_memory: Budget::new(MAX_SYNC_MEMORY),
+            sync_memory: Budget::with_headroom(MAX_SYNC_MEMORY),
             threads: Turns::new(THREADS_PER_TEAM),
             forwards: Turns::new(MAX_FORWARDED_IMPORTS),
             creations: watch::Sender::default(),

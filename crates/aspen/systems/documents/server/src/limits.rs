@@ -12,7 +12,7 @@ pub const CHANGE_MEMORY: u64 = 512;
 pub const EMPTY_DOCUMENT_MEMORY: u64 = 128 << 10;
 /// The estimated memory of all loaded documents and running imports. A team may use half of it.
 pub const MAX_LOADED_MEMORY: u64 = 1_280 << 20;
-/// Memory for messages, sync states and waiting changes of all clients. A team may use half of it.
+/// Memory for messages, sync states and waiting changes. A team may use half of what others leave.
 pub const MAX_SYNC_MEMORY: u64 = 512 << 20;
 /// The charge for each document that a connection has asked for.
 pub const SESSION_MEMORY: u64 = 16 << 10;
@@ -22,6 +22,12 @@ pub const THREADS_PER_TEAM: usize = 4;
 pub const DOCUMENT_IDLE_TIME: Duration = Duration::from_secs(60);
 /// Levels of objects and lists in JSON.
 pub const MAX_JSON_DEPTH: usize = 100;
+/// Insertions and deletions that one exact comparison finds. Its memory is 4 bytes times the square.
+pub const MAX_DIFF_EDITS: usize = 2_048;
+/// Steps of all exact comparisons of one request. Each takes a few nanoseconds.
+pub const MAX_DIFF_STEPS: usize = 32 << 20;
+/// Numbers of operations that a history may skip. An edit of an old version skips those of newer versions.
+pub const MAX_SKIPPED_OPERATIONS: u64 = 1 << 24;
 
 /// Bytes of a segment in a row. A larger segment is a blob.
 pub const MAX_INLINE_SEGMENT_BYTES: usize = 256 << 10;
@@ -40,6 +46,8 @@ pub const SOCKET_PING_INTERVAL: Duration = Duration::from_secs(20);
 pub const SOCKET_PATIENCE: Duration = Duration::from_secs(60);
 /// Time in which a client must finish a message.
 pub const SOCKET_MESSAGE_TIME: Duration = Duration::from_secs(300);
+/// Bytes of an oversized message that the node skips, to reject only its document. More end the connection.
+pub const MAX_SKIPPED_MESSAGE_BYTES: u64 = 1 << 30;
 /// Messages that wait for one client, or for one of its documents.
 pub const SOCKET_QUEUE: usize = 16;
 /// Time between two checks of an idle client's token. Each message is checked too.

@@ -24,8 +24,11 @@ const COLUMNS: usize = 64;
 /// The bit of a column's specification that marks it as deflated.
 const DEFLATED: u64 = 8;
 /// The column with the kinds of operations, and the kind of a mark.
-const ACTIONS: u64 = 0x42;
-const MARK: u64 = 7;
+pub(crate) const ACTIONS: u64 = 0x42;
+pub(crate) const MARK: u64 = 7;
+/// The columns with each operation's key in a map, and with the number of its successors.
+pub(crate) const KEYS: u64 = 0x15;
+const SUCCESSOR_COUNTS: u64 = 0x80;
 
 record! {
     /// What some changes expand to.
@@ -106,7 +109,7 @@ impl<'b> Reader<'b> {
         self.bits()?.0.try_into().map_err(malformed)
     }
 
-    fn signed(&mut self) -> Result<i64, ApiError> {
+    pub(crate) fn signed(&mut self) -> Result<i64, ApiError> {
         let (bits, count) = self.bits()?;
         (bits << (128 - count) >> (128 - count)).try_into().map_err(malformed)
     }
@@ -136,7 +139,7 @@ impl<'b> Reader<'b> {
     }
 
     /// The specification and the length of each column.
-    fn layout(&mut self) -> Result<Vec<(u64, u64)>, ApiError> {
+    pub(crate) fn layout(&mut self) -> Result<Vec<(u64, u64)>, ApiError> {
         (0..self.count(COLUMNS, "columns")?).map(|_| Ok((self.number()?, self.number()?))).collect()
     }
 }
@@ -225,7 +228,7 @@ fn document(body: &[u8], size: &mut Size) -> Result<(), ApiError> {
     let changes = columns(&mut input, &layouts.0, size)?;
     let operations = columns(&mut input, &layouts.1, size)?;
     // A deletion is saved as a link, and gets a copy of its key back when it is loaded.
-    if operations.links.saturating_mul(operations.longest_text) > MAX_DOCUMENT_MEMORY {
+    if operations.linked_key_bytes > MAX_DOCUMENT_MEMORY {
         return Err(too_large());
     }
     size.add(Size {
@@ -242,7 +245,8 @@ struct Counts {
     rows: u64,
     /// Entries of groups: dependencies, predecessors or successors.
     links: u64,
-    longest_text: u64,
+    /// The bytes of each key, times the successors of its operation.
+    linked_key_bytes: u64,
     has_marks: bool,
 }
 
@@ -253,21 +257,30 @@ fn columns(
     size: &mut Size,
 ) -> Result<Counts, ApiError> {
     let (mut counts, mut group) = (Counts::default(), None);
+    if !layout.is_sorted_by(|a, b| a.0 & !DEFLATED < b.0 & !DEFLATED) {
+        return Err(malformed("its columns are out of order"));
+    }
+    let mut keys = Vec::new();
     for &(spec, len) in layout {
         let (id, kind, data) = (spec >> 4, spec & 7, input.take(len)?);
         let inflated = (spec & DEFLATED != 0).then(|| inflate(data)).transpose()?;
         let data = inflated.as_deref().unwrap_or(data);
         size.add_bytes((data.len() as u64).saturating_sub(len))?;
-        let column = Column::read(kind, Reader(data))?;
+        let column = Column::read(Runs::new(spec, data))?;
+        match spec & !DEFLATED {
+            KEYS => keys = data.to_vec(),
+            SUCCESSOR_COUNTS => {
+                counts.linked_key_bytes =
+                    Runs::new(KEYS, &keys).dot_product(Runs::new(spec, data))?;
+            }
+            _ => {}
+        }
         counts.has_marks |= spec == ACTIONS && column.largest >= MARK;
         let entries = if group == Some(id) { &mut counts.links } else { &mut counts.rows };
         *entries = column.entries.max(*entries);
         match kind {
             Column::GROUP => (group, counts.links) = (Some(id), counts.links.max(column.sum)),
-            Column::TEXT => {
-                counts.longest_text = counts.longest_text.max(column.largest);
-                size.add_bytes(column.sum)?;
-            }
+            Column::TEXT => size.add_bytes(column.sum)?,
             Column::LENGTHS if column.sum > MAX_DOCUMENT_MEMORY / COPIES => return Err(too_large()),
             _ => {}
         }
@@ -291,25 +304,10 @@ impl Column {
     const LENGTHS: u64 = 6;
     const VALUES: u64 = 7;
 
-    fn read(kind: u64, mut input: Reader<'_>) -> Result<Self, ApiError> {
-        let entry = |input: &mut Reader<'_>| match kind {
-            Self::DELTAS => input.signed().map(|_| 0),
-            Self::TEXT => input.bytes().map(|text| text.len() as u64),
-            Self::LENGTHS => input.number().map(|typed| typed >> 4),
-            _ => input.number(),
-        };
+    fn read(mut runs: Runs<'_>) -> Result<Self, ApiError> {
         let mut column = Self::default();
-        while kind != Self::VALUES && !input.0.is_empty() {
-            // Flags are only lengths of runs, like a run of nulls.
-            match if kind == Self::FLAGS { 0 } else { input.signed()? } {
-                0 => column.add(input.number()?, 0),
-                run @ 1.. => column.add(run.unsigned_abs(), entry(&mut input)?),
-                literals => {
-                    for _ in literals..0 {
-                        column.add(1, entry(&mut input)?);
-                    }
-                }
-            }
+        while runs.refill()? {
+            column.add(core::mem::take(&mut runs.left), runs.value.unwrap_or(0));
         }
         Ok(column)
     }
@@ -318,5 +316,80 @@ impl Column {
         self.entries = self.entries.saturating_add(times);
         self.sum = self.sum.saturating_add(times.saturating_mul(value));
         self.largest = self.largest.max(value);
+    }
+}
+
+/// Reads a run-length encoded column. Texts and values count as their lengths.
+pub(crate) struct Runs<'b> {
+    kind: u64,
+    input: Reader<'b>,
+    /// The value of the current run, and its unread entries.
+    value: Option<u64>,
+    left: u64,
+    /// Single values that follow the current run.
+    literals: u64,
+    /// The sum of the deltas so far.
+    sum: u64,
+}
+
+impl<'b> Runs<'b> {
+    pub(crate) fn new(spec: u64, data: &'b [u8]) -> Self {
+        Self { kind: spec & 7, input: Reader(data), value: None, left: 0, literals: 0, sum: 0 }
+    }
+
+    fn read_value(&mut self) -> Result<u64, ApiError> {
+        match self.kind {
+            Column::DELTAS => self.input.signed().map(|delta| delta as u64),
+            Column::TEXT => self.input.bytes().map(|text| text.len() as u64),
+            Column::LENGTHS => self.input.number().map(|typed| typed >> 4),
+            _ => self.input.number(),
+        }
+    }
+
+    /// Moves to a run with unread entries. Returns false at the end.
+    fn refill(&mut self) -> Result<bool, ApiError> {
+        while self.left == 0 {
+            (self.left, self.value) = if self.literals > 0 {
+                self.literals -= 1;
+                (1, Some(self.read_value()?))
+            } else if self.kind == Column::VALUES || self.input.0.is_empty() {
+                return Ok(false);
+            } else if self.kind == Column::FLAGS {
+                (self.input.number()?, Some((self.value == Some(0)).into()))
+            } else {
+                match self.input.signed()? {
+                    0 => (self.input.number()?, None),
+                    run @ 1.. => (run.unsigned_abs(), Some(self.read_value()?)),
+                    literals => {
+                        self.literals = literals.unsigned_abs();
+                        continue;
+                    }
+                }
+            };
+        }
+        Ok(true)
+    }
+
+    /// The next entry. `None` for a null, and after the end.
+    pub(crate) fn entry(&mut self) -> Result<Option<u64>, ApiError> {
+        if !self.refill()? {
+            return Ok(None);
+        }
+        self.left -= 1;
+        if let (Column::DELTAS, Some(delta)) = (self.kind, self.value) {
+            self.sum = self.sum.wrapping_add(delta);
+            return Ok(Some(self.sum));
+        }
+        Ok(self.value)
+    }
+
+    fn dot_product(mut self, mut other: Self) -> Result<u64, ApiError> {
+        let mut products = Column::default();
+        while self.refill()? && other.refill()? {
+            let times = self.left.min(other.left);
+            products.add(times, self.value.unwrap_or(0).saturating_mul(other.value.unwrap_or(0)));
+            (self.left, other.left) = (self.left - times, other.left - times);
+        }
+        Ok(products.sum)
     }
 }

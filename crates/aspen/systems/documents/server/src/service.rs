@@ -49,7 +49,9 @@ impl Service for Documents {
             .on(&self.0, on_pool(export))
             .on(&self.0, on_pool(import))
             .on(&self.0, |library, caller, it: ForwardImport| {
-                on_pool(import)(library, Caller { team: it.team, ..caller }, it.import)
+                // The member has checked the rights for this name only.
+                let rights = Some(Arc::default());
+                on_pool(import)(library, Caller { team: it.team, rights, ..caller }, it.import)
             })
             .on(&self.0, stage)
             .on(&self.0, presence::relay)
@@ -108,7 +110,7 @@ async fn create(
     check_name(&name)?;
     let mut charge = library.memory.empty(&caller.team);
     library.reserve(&mut charge, json.len() as u64 * OPERATION_MEMORY)?;
-    let new = New { name, id: None, team: caller.team, may_restore: false };
+    let new = New { name, id: None, team: caller.team, restorer: None };
     let fill: Edit = Box::new(move |doc, _| json::edit(doc, "", Some(&json), "create", now));
     library.create(caller.request_id, new, fill).await
 }
@@ -308,7 +310,7 @@ async fn import(
     caller: Caller,
     request: ImportDocument,
 ) -> ApiResult<Document> {
-    let (slot, team) = (library.slot(&request.name)?, caller.team);
+    let (slot, team) = (library.slot(&request.name)?, caller.team.clone());
     let mut charge = library.memory.empty(&team);
     library
         .reserve(&mut charge, request.staged.as_ref().map_or(0, |_| 2 * MAX_IMPORT_BYTES as u64))?;
@@ -321,8 +323,10 @@ async fn import(
         Err(error) if error.code == ErrorCode::NotFound && if_absent != IfAbsent::Fail => {}
         merged => return merged,
     }
-    let (new, all) =
-        (New { name, id, team, may_restore: if_absent == IfAbsent::Restore }, chunks.clone());
+    let (new, all) = (
+        New { name, id, team, restorer: (if_absent == IfAbsent::Restore).then_some(caller) },
+        chunks.clone(),
+    );
     match library.create(None, new, Box::new(move |doc, _| apply(doc, all.iter()))).await {
         // Another import may have created it meanwhile.
         Err(taken) if taken.code == ErrorCode::Conflict => merge()

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::service::{Caller, Origin};
-use aspen_api::{ApiError, ErrorCode, Role, Scope, invalid};
+use aspen_api::{ApiError, ErrorCode, NamedRight, Role, Scope, invalid};
 use aspen_documents::{DocumentId, check_name};
 use aspen_door::{Credentials, Refusal, Web};
 use axum::Router;
@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, timeout};
 
-use self::frames::{Frame, FrameReader};
+use self::frames::{Frame, FrameReader, Message};
 use self::messages::{Incoming, Outgoing, PeerMetadata, VERSION};
 use self::session::Session;
 use crate::budget::Charge;
@@ -46,7 +46,7 @@ pub(crate) struct Client {
     token: Option<Bytes>,
     caller: Caller,
     /// The start of the names of the documents that it creates.
-    prefix: String,
+    prefix: Option<String>,
 }
 
 /// A client that has joined.
@@ -84,6 +84,13 @@ async fn open(
     Ok(response)
 }
 
+/// The writable prefix that covers all rights. After a restore, editors offer lost documents as new ones. Under
+/// any other prefix, such a document could get new readers.
+pub(crate) fn default_prefix(rights: &[&NamedRight]) -> Option<String> {
+    let mut writable = rights.iter().filter(|it| it.role >= Role::Write).map(|it| &it.prefix);
+    writable.find(|prefix| rights.iter().all(|it| it.prefix.starts_with(*prefix))).cloned()
+}
+
 impl Client {
     /// The door lets a client without a token pass only where it needs none.
     pub(crate) async fn new(
@@ -102,8 +109,8 @@ impl Client {
         if caller.rights.is_some() && rights.is_empty() {
             return forbidden("the token needs doc-read:PREFIX or doc-write:PREFIX");
         }
-        let writable = rights.iter().find(|right| right.role >= Role::Write);
-        let mut prefix = writable.map(|right| right.prefix.clone()).unwrap_or_default();
+        let mut prefix =
+            if caller.rights.is_some() { default_prefix(&rights) } else { Some(String::new()) };
         for (key, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*key {
                 "token" if token.is_some() => {}
@@ -112,7 +119,7 @@ impl Client {
                 }
                 "prefix" => {
                     check_name(&format!("{value}{}", DocumentId([u8::MAX; 16])))?;
-                    prefix = value.into_owned();
+                    prefix = Some(value.into_owned());
                 }
                 _ => return Err(invalid("the URL may only have the parameters token and prefix")),
             }
@@ -144,7 +151,11 @@ impl Client {
             ended = self.receive(input) => ended,
             ended = self.send(queue, &mut output) => ended,
         };
-        tracing::debug!(error = ?error.message, "an editor's connection ended");
+        if matches!(error.code, ErrorCode::TooLarge | ErrorCode::AtCapacity) {
+            tracing::info!(error = ?error.message, "closed an editor's connection");
+        } else {
+            tracing::debug!(error = ?error.message, "an editor's connection ended");
+        }
         let _ = timeout(SECOND, output.close(&error)).await;
     }
 
@@ -171,9 +182,12 @@ impl Client {
         input: &mut FrameReader<impl AsyncRead + Unpin>,
     ) -> Result<(Incoming, Charge), ApiError> {
         let mut charge = self.charge(0)?;
-        let bytes = input.message(&mut charge).await?;
+        let message = match input.message(&mut charge).await? {
+            Message::Whole(bytes) => Incoming::decode(&bytes)?,
+            Message::Oversized(ends) => Incoming::oversized(&ends).ok_or_else(frames::oversized)?,
+        };
         self.check_token().await?;
-        Ok((Incoming::decode(&bytes)?, charge))
+        Ok((message, charge))
     }
 
     async fn join(
@@ -210,26 +224,29 @@ impl Client {
                 next = self.next(&mut input) => next?,
                 Some(ended) = tasks.join_next() => return ended.map_err(try_again)?,
             };
-            let inbox = match message.kind.as_str() {
-                "request" | "sync" => {
-                    match sessions.entry(message.document_id.parse::<DocumentId>()?) {
-                        Entry::Occupied(known) => Some(known.into_mut()),
-                        Entry::Vacant(new) => {
-                            let (inbox, messages) = mpsc::channel(SOCKET_QUEUE);
-                            tasks.spawn(Session::new(peer.clone(), *new.key())?.run(messages));
-                            Some(new.insert(inbox))
-                        }
-                    }
+            let Ok(id) = message.document_id.parse::<DocumentId>() else {
+                if matches!(&*message.kind, "request" | "sync") {
+                    let document_id = Some(message.document_id);
+                    peer.send(Outgoing { document_id, ..peer.message("doc-unavailable") }).await?;
                 }
+                continue;
+            };
+            let inbox = match message.kind.as_str() {
+                "request" | "sync" => match sessions.entry(id) {
+                    Entry::Occupied(known) => Some(known.into_mut()),
+                    Entry::Vacant(new) => {
+                        let (inbox, messages) = mpsc::channel(SOCKET_QUEUE);
+                        tasks.spawn(Session::new(peer.clone(), id)?.run(messages));
+                        Some(new.insert(inbox))
+                    }
+                },
                 // A client sends each message of another editor back.
                 "ephemeral" if message.sender_id == peer.id => {
                     if second.elapsed() >= SECOND {
                         (second, ephemeral) = (Instant::now(), 0);
                     }
                     ephemeral += 1;
-                    sessions
-                        .get_mut(&message.document_id.parse()?)
-                        .filter(|_| ephemeral <= MAX_EPHEMERAL_PER_SECOND)
+                    sessions.get_mut(&id).filter(|_| ephemeral <= MAX_EPHEMERAL_PER_SECOND)
                 }
                 _ => None,
             };

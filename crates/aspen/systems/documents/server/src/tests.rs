@@ -5,6 +5,7 @@ mod hostile;
 mod requests;
 mod sharing;
 mod sync;
+mod values;
 
 use std::sync::Arc;
 

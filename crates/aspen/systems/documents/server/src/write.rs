@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use aspen_api::kv::Consistency::Linearizable;
 use aspen_api::kv::Lifetime;
+use aspen_api::service::Caller;
 use aspen_api::team::{self, TeamName};
-use aspen_api::{ApiError, ErrorCode, RequestId};
+use aspen_api::{ApiError, ErrorCode, RequestId, Role, Scope};
 use aspen_documents::{Document, DocumentId, ImportDocument, StageDocument};
 use aspen_table::{Hex, Txn};
 use automerge::Automerge;
@@ -43,8 +44,8 @@ pub(crate) struct New {
     pub(crate) name: String,
     pub(crate) id: Option<DocumentId>,
     pub(crate) team: Team,
-    /// Whether a removed document may have had the name and the id.
-    pub(crate) may_restore: bool,
+    /// The caller, if a removed document may have had the id.
+    pub(crate) restorer: Option<Caller>,
 }
 
 fn conflict(text: String) -> ApiError {
@@ -52,13 +53,19 @@ fn conflict(text: String) -> ApiError {
 }
 
 /// Takes the name and the id for a new document.
-async fn claim(txn: &Txn, about: &Document, may_restore: bool) -> Result<(), ApiError> {
+async fn claim(txn: &Txn, about: &Document, restorer: Option<&Caller>) -> Result<(), ApiError> {
     let (name, id) = (&about.name, about.id.to_string());
     txn.load(vec![DOCUMENTS.key(name)?, IDS.key(&id)?]).await?;
     if txn.get(&DOCUMENTS, name).await?.is_some() {
         return Err(conflict(format!("the document {name} exists already")));
     }
-    if txn.get(&IDS, &id).await?.is_some_and(|owner| owner.name != *name || !may_restore) {
+    // Editors bring their copies to the new name, so the old name's administrator must agree.
+    let may_restore = |old: &IdRow| {
+        restorer.is_some_and(|it| {
+            old.name == *name || old.is_removed && it.may(Role::Admin, Scope::Documents, &old.name)
+        })
+    };
+    if txn.get(&IDS, &id).await?.is_some_and(|owner| !may_restore(&owner)) {
         return Err(conflict(format!(
             "{} belongs to another document, or to a removed one",
             about.id.url()
@@ -107,7 +114,7 @@ impl Library {
         new: New,
         edit: Edit,
     ) -> Result<Document, ApiError> {
-        let New { name, id, team, may_restore } = new;
+        let New { name, id, team, restorer } = new;
         let id = id.unwrap_or_else(|| DocumentId::from_random(rand::random()));
         let (now, first) = (self.site.member.wall().0, rand::random::<u64>() >> 1);
         let (heads, changes, bytes, size) = Default::default();
@@ -117,9 +124,9 @@ impl Library {
         let build = move || Ok((advance(&mut Automerge::new(), &mut row, edit)?, row));
         let (bytes, row) = self.compute(&team, build).await?;
         let bytes = bytes.ok_or_else(|| malformed("it has no changes"))?;
-        let about = &row.about;
+        let (about, restorer) = (&row.about, restorer.as_ref());
         self.store(request, &row, (first, bytes), |txn| async move {
-            claim(&txn, about, may_restore).await
+            claim(&txn, about, restorer).await
         })
         .await
     }
@@ -263,7 +270,7 @@ fn merge_all(group: &[Merge]) -> Edit {
             sum.add(*size)?;
             if let Some(id) = id.filter(|id| *id != own) {
                 return Err(conflict(format!(
-                    "the document of this name is {}, not {}",
+                    "a document of this name exists already: it is {}, not {}",
                     own.url(),
                     id.url()
                 )));

@@ -27,6 +27,11 @@ pub(super) struct Exchange {
     /// The client's changes that are not stored yet. It never sends them again on this connection, and a false
     /// positive of a Bloom filter makes it send changes before their dependencies.
     pub(super) waiting: Vec<Chunk>,
+    has_received_changes: bool,
+    /// Whether a reset has dropped changes. Only a new connection makes each client send them again.
+    pub(super) has_lost_changes: bool,
+    /// Whether the client has changes that it may not store.
+    pub(super) has_refused_changes: bool,
 }
 
 pub(super) enum Step {
@@ -39,7 +44,9 @@ pub(super) enum Step {
 impl Exchange {
     /// Forgets a document that is gone.
     pub(super) fn reset(&mut self) {
-        self.state.read_only = core::mem::take(self).state.read_only;
+        let old = core::mem::take(self);
+        self.state.read_only = old.state.read_only;
+        self.has_lost_changes = old.has_lost_changes || old.has_received_changes;
     }
 
     pub(super) fn receive(&mut self, message: SyncMessage) {
@@ -49,6 +56,7 @@ impl Exchange {
         // Changes get an answer, even if the client can guess its heads.
         self.state.have_responded &= message.chunks.is_empty() || self.state.read_only;
         (self.unanswered, self.message_bytes) = (Some(message.rest), message.rest_bytes);
+        self.has_received_changes |= !message.chunks.is_empty();
         self.waiting.extend(message.chunks);
     }
 
@@ -88,6 +96,8 @@ impl Exchange {
             return Ok(Step::Store(ready, chunks.concat().into()));
         }
         if let Some(message) = self.unanswered.take() {
+            self.has_refused_changes =
+                self.state.read_only && !message.heads.iter().all(|hash| has_change(doc, hash));
             doc.receive_sync_message(&mut self.state, message).map_err(malformed)?;
         }
         let Some(mut message) = doc.generate_sync_message(&mut self.state) else {

@@ -1,6 +1,6 @@
 //! The server's side of WebSocket (RFC 6455), for binary messages without extensions.
 //!
-//! Invariant: a message is charged before it is read, and its buffer ends with it. Libraries allocate for the
+//! Invariant: a message is charged as it arrives, and its buffer ends with it. Libraries allocate for the
 //! announced length and keep that buffer, so each connection could hold the largest message.
 
 use core::time::Duration;
@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::budget::Charge;
-use crate::limits::{SOCKET_MESSAGE_TIME, SOCKET_PATIENCE};
+use crate::limits::{MAX_SKIPPED_MESSAGE_BYTES, SOCKET_MESSAGE_TIME, SOCKET_PATIENCE};
 
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The bits of a frame's first byte.
@@ -34,6 +34,8 @@ const MASKED: u8 = 0x80;
 const CONTROL_BYTES: u64 = 125;
 /// Bytes that a client must read within [`SOCKET_PATIENCE`].
 const WRITE_BYTES: usize = 64 << 10;
+/// Bytes that are charged and read at once. A multiple of the length of a mask.
+const READ_BYTES: usize = 8 << 10;
 const CLOSED: &str = "the client closed the connection";
 
 pub(super) enum Frame {
@@ -68,6 +70,19 @@ fn too_slow() -> ApiError {
     ApiError::new(ErrorCode::Timeout, "the client is too slow")
 }
 
+pub(super) fn oversized() -> ApiError {
+    ApiError::new(
+        ErrorCode::TooLarge,
+        format!("a message has at most {} MiB", MAX_IMPORT_BYTES >> 20),
+    )
+}
+
+pub(super) enum Message {
+    Whole(Vec<u8>),
+    /// The first and the last bytes of a message above the limit.
+    Oversized(Vec<u8>),
+}
+
 pub(super) struct FrameReader<R> {
     pub(super) input: R,
     /// For answers to pings.
@@ -76,8 +91,8 @@ pub(super) struct FrameReader<R> {
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the next message, and grows `charge` to its size and a decoded copy.
-    pub(super) async fn message(&mut self, charge: &mut Charge) -> Result<Vec<u8>, ApiError> {
-        let (mut message, mut begun) = (Vec::new(), None::<Instant>);
+    pub(super) async fn message(&mut self, charge: &mut Charge) -> Result<Message, ApiError> {
+        let (mut message, mut begun, mut total) = (Vec::new(), None::<Instant>, 0);
         loop {
             let (first, len, mask) = within(SOCKET_PATIENCE, self.head()).await?;
             let mask = mask.ok_or_else(|| invalid("a client must mask its frames"))?;
@@ -94,15 +109,28 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 continue;
             } else if first & !FINAL != begun.map_or(BINARY, |_| CONTINUATION) {
                 return Err(invalid("messages must be binary, without extensions"));
-            } else if len > (MAX_IMPORT_BYTES - message.len()) as u64 {
-                let text = format!("a message has at most {} MiB", MAX_IMPORT_BYTES >> 20);
-                return Err(ApiError::new(ErrorCode::TooLarge, text));
+            } else if len > MAX_SKIPPED_MESSAGE_BYTES - total {
+                return Err(oversized());
             }
-            begun.get_or_insert_with(Instant::now);
-            charge.resize(2 * (message.len() as u64 + len))?;
-            within(left, self.payload(len, mask, &mut message)).await?;
+            total += len;
+            let (begun, fits) =
+                (*begun.get_or_insert_with(Instant::now), total <= MAX_IMPORT_BYTES as u64);
+            for start in (0..len).step_by(READ_BYTES) {
+                if !fits && message.len() > 2 * READ_BYTES {
+                    message =
+                        [&message[..READ_BYTES], &message[message.len() - READ_BYTES..]].concat();
+                }
+                let piece = (len - start).min(READ_BYTES as u64);
+                charge.resize(2 * (message.len() as u64 + piece))?;
+                let left = SOCKET_MESSAGE_TIME.saturating_sub(begun.elapsed());
+                within(left.min(SOCKET_PATIENCE), self.payload(piece, mask, &mut message)).await?;
+            }
             if first & FINAL != 0 {
-                return Ok(message);
+                return Ok(if fits {
+                    Message::Whole(message)
+                } else {
+                    Message::Oversized(message)
+                });
             }
         }
     }

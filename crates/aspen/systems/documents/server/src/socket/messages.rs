@@ -24,6 +24,8 @@ pub(crate) struct Incoming {
     pub(crate) session_id: String,
     pub(crate) count: u64,
     pub(crate) supported_protocol_versions: Option<Versions>,
+    #[serde(skip)]
+    pub(crate) is_oversized: bool,
 }
 
 /// A list of versions. It is not kept, since each byte of it could become a string.
@@ -53,6 +55,14 @@ impl<'de> Visitor<'de> for Versions {
 }
 
 impl Incoming {
+    /// Finds the document in the two ends of an oversized message. A false match harms only the sender.
+    pub(super) fn oversized(ends: &[u8]) -> Option<Self> {
+        const KEY: &[u8] = b"\x6adocumentId";
+        let mut values = (0..ends.len()).rev().filter_map(|at| ends[at..].strip_prefix(KEY));
+        let document_id = values.find_map(|value| cbor4ii::serde::from_slice(value).ok())?;
+        Some(Self { kind: "sync".into(), document_id, is_oversized: true, ..Self::default() })
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ApiError> {
         let has_short_ids = |it: &Self| {
             [&it.sender_id, &it.session_id, &it.document_id]

@@ -22,13 +22,14 @@ use tokio::time::sleep;
 
 use super::Peer;
 use super::exchange::{Exchange, Step};
+use super::frames::oversized;
 use super::messages::{Incoming, Outgoing, SyncMessage};
 use crate::budget::Charge;
 use crate::library::Slot;
 use crate::limits::{MAX_EPHEMERAL_BYTES, SESSION_MEMORY, SOCKET_QUEUE};
 use crate::members::Ephemeral;
 use crate::presence::{self, Queued};
-use crate::rows::{IDS, not_found};
+use crate::rows::{IDS, not_found, try_again};
 
 /// The first and the longest pause while the cluster cannot answer.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -44,6 +45,8 @@ pub(super) struct Session {
     open: Option<Open>,
     /// Whether the client has a copy, which it may offer as a new document.
     has_copy: bool,
+    /// Whether the client has heard why its changes are not stored.
+    is_warned: bool,
 }
 
 struct Open {
@@ -57,7 +60,15 @@ struct Open {
 impl Session {
     pub(super) fn new(peer: Arc<Peer>, id: DocumentId) -> Result<Self, ApiError> {
         let charge = peer.client.charge(SESSION_MEMORY as usize)?;
-        Ok(Self { peer, id, exchange: Arc::default(), charge, open: None, has_copy: false })
+        Ok(Self {
+            peer,
+            id,
+            exchange: Arc::default(),
+            charge,
+            open: None,
+            has_copy: false,
+            is_warned: false,
+        })
     }
 
     /// An error ends the connection.
@@ -131,6 +142,9 @@ impl Session {
 
     /// Returns whether the message needs an answer.
     async fn receive(&mut self, message: Incoming) -> Result<bool, ApiError> {
+        if message.is_oversized {
+            return self.reject(&oversized()).await.map(|()| true);
+        }
         let Incoming { kind, sender_id: sender, session_id: session, count, data, .. } = message;
         let (library, team) = (&self.peer.client.library, self.peer.client.caller.team.clone());
         if kind == "ephemeral" {
@@ -156,11 +170,16 @@ impl Session {
     }
 
     /// Takes no more changes of this document. The client still gets changes, and keeps its other documents.
-    async fn reject(&self, error: &ApiError) -> Result<(), ApiError> {
-        if !core::mem::replace(&mut lock(&self.exchange).state.read_only, true) {
-            tracing::info!(id = %self.id, error = ?error.message, "rejected an editor's changes");
+    async fn reject(&mut self, error: &ApiError) -> Result<(), ApiError> {
+        lock(&self.exchange).state.read_only = true;
+        self.warn(&error.message).await
+    }
+
+    async fn warn(&mut self, why: &str) -> Result<(), ApiError> {
+        if !core::mem::replace(&mut self.is_warned, true) {
+            tracing::info!(id = %self.id, error = ?why, "rejected an editor's changes");
         }
-        self.peer.send(Outgoing { message: Some(&error.message), ..self.message("error") }).await
+        self.peer.send(Outgoing { message: Some(why), ..self.message("error") }).await
     }
 
     /// Stores what the client has sent, and sends what it lacks.
@@ -169,13 +188,25 @@ impl Session {
         let data = loop {
             // A slow reader gets one message for all that has happened meanwhile.
             drop(self.peer.out.reserve().await);
-            match self.advance().await {
+            let step = self.advance().await;
+            if !self.is_warned && lock(&self.exchange).has_refused_changes {
+                self.warn("the token may only read this document").await?;
+            }
+            match step {
+                Ok(_) if lock(&self.exchange).has_lost_changes => {
+                    return Err(try_again(
+                        "a removed document is back, and needs a new connection",
+                    ));
+                }
                 Ok(Step::Store(..)) => {}
                 Ok(Step::Send(data)) => break Some(data),
                 Ok(Step::Rest) => return Ok(()),
                 Err(error) if error.code == ErrorCode::NotFound => {
                     lock(&self.exchange).reset();
                     self.open = None;
+                    if self.has_copy && self.peer.client.prefix.is_none() && !self.is_warned {
+                        self.warn("to create documents, add &prefix=PREFIX to the address, with a prefix that the token may write").await?;
+                    }
                     break None;
                 }
                 Err(error) if error.code.is_retryable() => {
@@ -199,7 +230,7 @@ impl Session {
         }
         let (client, id) = (&self.peer.client, self.id.to_string());
         let Some(row) = IDS.get(&client.library.site.store, &id).await?.map(|row| row.value) else {
-            let name = format!("{}{id}", client.prefix);
+            let name = format!("{}{id}", client.prefix.as_ref().ok_or_else(|| not_found(&id))?);
             let may_create =
                 client.may(Role::Write, &name) && !lock(&self.exchange).state.read_only;
             return if self.has_copy && may_create { Ok(name) } else { Err(not_found(&id)) };

@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
-use automerge::{Automerge, ObjType};
+use automerge::legacy::{Key, ObjectId, OpId};
+use automerge::transaction::CommitOptions;
+use automerge::{Automerge, Change, ExpandedChange, ObjType};
 
 use super::*;
 use crate::measure::{MAGIC, Reader, hash_of, measure, put_number};
@@ -83,4 +85,65 @@ async fn deep_nesting_and_panics_are_errors() {
     let (slot, stale) = (node.library.slot("a").unwrap(), aspen_api::kv::Consistency::Stale);
     assert!(node.library.read::<()>(&slot, stale, |_| panic!("a defect")).await.is_err());
     assert_eq!(node.get("a", "b").await.unwrap(), "1");
+}
+
+#[test]
+fn a_key_counts_only_for_its_own_successors() {
+    let keys = [&[0x7f, 0x80, 0x20][..], &[b'k'; 4_096], &[0, 1]].concat();
+    let fits = |successors: [u8; 5]| {
+        let head = [0, 0, 0, 2, 0x15, 0x85, 0x20, 0x80, 1, 5];
+        measure(&chunk(0, &[&head[..], &keys, &successors].concat()).into()).is_ok()
+    };
+    assert!(fits([0x7e, 0, 0x80, 0x80, 8]) && !fits([0x7e, 0x80, 0x80, 8, 0]));
+}
+
+#[tokio::test]
+async fn changes_that_break_the_structure_are_rejected() {
+    let (node, mut doc) = (Node::start().await, AutoCommit::new().with_actor([1].into()));
+    let map = doc.put_object(ROOT, "map", ObjType::Map).unwrap();
+    let base = doc.save();
+    node.import("a", &base).await.unwrap();
+    doc.set_actor([2].into()).put_object(map, "key", ObjType::Map).unwrap();
+    let honest = doc.get_last_local_change().unwrap();
+    let forgeries: [fn(&mut ExpandedChange); 6] = [
+        |it| it.operations[0].obj = ObjectId::Id(OpId(2, [2].into())),
+        |it| it.operations[0].insert = true,
+        |it| it.operations[0].key = Key::head(),
+        |it| it.start_op = it.start_op.saturating_add(1 << 30),
+        |it| it.deps.clear(),
+        |it| {
+            (it.actor_id, it.seq, it.deps, it.operations[0].obj) =
+                ([1].into(), 2, vec![], ObjectId::Root);
+        },
+    ];
+    for (index, forge) in forgeries.into_iter().enumerate() {
+        let mut change = honest.decode();
+        forge(&mut change);
+        let file = [&base, Change::from(change).raw_bytes()].concat();
+        for name in ["a", "new"] {
+            assert_eq!(node.import(name, &file).await, Err(ErrorCode::InvalidRequest), "{index}");
+        }
+    }
+    node.import("a", honest.raw_bytes()).await.unwrap();
+}
+
+#[tokio::test]
+async fn honest_branches_empty_changes_and_edits_of_old_versions_pass() {
+    let (node, mut doc) = (Node::start().await, AutoCommit::new());
+    let text = doc.put_object(ROOT, "text", ObjType::Text).unwrap();
+    doc.splice_text(&text, 0, 0, "abcdef").unwrap();
+    let mut versions = vec![doc.get_heads()];
+    for round in 0..24 {
+        let mut fork = doc.fork_at(&versions[round / 2]).unwrap();
+        fork.splice_text(&text, round % 4, 1, "xy").unwrap();
+        doc.isolate(&versions[round * 2 / 3]);
+        doc.splice_text(&text, 1, 1, "z").unwrap();
+        doc.integrate();
+        doc.merge(&mut fork).unwrap();
+        doc.put(ROOT, "round", round as u64).unwrap();
+        versions.push(doc.get_heads());
+        doc.empty_change(CommitOptions::default());
+        node.import("a", &doc.save_incremental()).await.unwrap();
+    }
+    node.import("whole", &doc.save()).await.unwrap();
 }

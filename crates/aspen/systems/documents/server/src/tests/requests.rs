@@ -131,3 +131,29 @@ fn requests_of_members_are_pinned() {
     assert_eq!(pin::<crate::ReadEphemeral>(33, &[b"\x05"]).from, 5);
     assert_eq!(pin::<crate::ForwardImport>(34, &[b"\x01\x01t\x01a\0\0\0\0"]).import.name, "a");
 }
+
+#[tokio::test]
+async fn only_an_administrator_of_a_removed_name_gives_its_id_a_new_name() {
+    let node = Node::start().await;
+    let (id, bytes) =
+        (Some(node.create("a", "{}").await.id), change(&mut AutoCommit::new(), "x").into());
+    let import =
+        ImportDocument { name: "b".into(), id, if_absent: IfAbsent::Restore, staged: None, bytes };
+    assert_eq!(node.ask(import.clone()).await, Err(ErrorCode::Conflict));
+    node.ask(RemoveDocument { name: "a".into() }).await.unwrap();
+    assert_eq!(
+        node.library.forward(&None, import.clone()).await.unwrap_err().code,
+        ErrorCode::Conflict
+    );
+    assert_eq!(Some(node.ask(import).await.unwrap().id), id);
+}
+
+#[test]
+fn a_team_takes_half_of_what_others_leave() {
+    let budget = crate::budget::Budget::with_headroom(100);
+    let take = |team: &str, bytes| budget.take(&Some(team.into()), bytes);
+    let mut first = take("a", 50).unwrap();
+    assert!(take("b", 26).is_err());
+    let _second = take("b", 25).unwrap();
+    assert!(take("c", 12).is_ok() && first.resize(49).is_ok());
+}

@@ -32,6 +32,10 @@ impl Editor {
             .write_all(&[frame(2, b""), middle.collect(), frame(0x80, b"")].concat())
             .await
             .unwrap();
+        self.next().await
+    }
+
+    async fn next(&mut self) -> Incoming {
         loop {
             let [first, len] = self.0.read_u16().await.unwrap().to_be_bytes();
             let len = if len == 126 { self.0.read_u16().await.unwrap() } else { len.into() };
@@ -92,4 +96,57 @@ async fn a_huge_frame_or_silence_ends_the_connection() {
         stream.read_to_end(&mut heard).await.unwrap();
         assert!(heard.ends_with(why.as_bytes()));
     }
+}
+
+#[test]
+fn the_default_prefix_covers_all_that_the_token_reads() {
+    let prefix = |rights: [&str; 2]| {
+        crate::socket::default_prefix(
+            &rights.map(|it| aspen_api::NamedRight::parse(it).unwrap()).each_ref(),
+        )
+    };
+    assert_eq!(prefix(["doc-write:a/b/", "doc-write:a/"]).unwrap(), "a/");
+    assert_eq!(prefix(["doc-write:a/", "doc-write:b/"]), None);
+    assert_eq!(prefix(["doc-write:a/", "doc-read:"]), None);
+}
+
+#[tokio::test]
+async fn an_editor_whose_changes_were_dropped_reconnects_when_the_document_is_back() {
+    let (node, mut doc) = (Node::start().await, AutoCommit::new());
+    let (mut editor, bytes) = (Editor::join(&node).await, change(&mut doc, "x"));
+    let id = node.import("a", &bytes).await.unwrap().id;
+    node.ask(RemoveDocument { name: "a".into() }).await.unwrap();
+    let dropped = change(&mut doc, "y");
+    assert_eq!(editor.sync(id, doc.get_heads(), dropped).await, None);
+    let (id, bytes, mut heard) = (Some(id), bytes.into(), Vec::new());
+    node.ask(ImportDocument {
+        name: "a".into(),
+        id,
+        if_absent: IfAbsent::Restore,
+        staged: None,
+        bytes,
+    })
+    .await
+    .unwrap();
+    node.library.creations.send_replace(());
+    editor.0.read_to_end(&mut heard).await.unwrap();
+    assert!(heard.ends_with(b"new connection; try again"));
+}
+
+#[tokio::test]
+async fn a_foreign_id_or_an_oversized_message_fails_only_its_document() {
+    let node = Node::start().await;
+    let (mut editor, id) = (Editor::join(&node).await, DocumentId([1; 16]).to_string());
+    let message =
+        |id: &str| Outgoing { kind: "sync", document_id: Some(id.into()), ..Outgoing::default() };
+    assert_eq!(editor.ask(message("other")).await.kind, "doc-unavailable");
+    let bytes =
+        Outgoing { data: Some(vec![0; limits::MAX_IMPORT_BYTES].into()), ..message(&id) }.encode();
+    let head = [&[0x82, 0xff][..], &(bytes.len() as u64).to_be_bytes(), &[0; 4]].concat();
+    editor.0.write_all(&[head, bytes].concat()).await.unwrap();
+    let answer = editor.next().await;
+    assert_eq!((&*answer.kind, answer.document_id), ("error", id));
+    // Only the start of a frame of 16 MiB arrives.
+    editor.0.write_all(&[&[0x82, 0xff, 0, 0, 0, 0, 1][..], &[0; 1 << 17]].concat()).await.unwrap();
+    assert!(node.library.sync_memory.used() < 1 << 20);
 }

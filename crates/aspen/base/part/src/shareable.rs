@@ -22,7 +22,8 @@ pub const MAX_SUMMARY_BYTES: usize = 256 << 10;
 pub struct SourceId<'a> {
     /// Its name here. Another cluster may have had it before.
     pub name: &'a str,
-    /// The revision at which this cluster began to follow it. Imports under another revision are local data now.
+    /// The revision at which this cluster began to follow it. Imports under another revision are local data
+    /// now.
     pub since: u64,
 }
 

@@ -140,12 +140,13 @@ pub(crate) const SOURCES: Table<String, Source> =
             Column::flag("forwards", |_, source| source.forwards),
             Column::flag("is_paused", |_, source| source.is_paused),
         ]);
-/// The keys behind the administrator who lets a source write. It is a row of its own, since a revocation deletes it.
+/// The keys behind the administrator who lets a source write. It is a row of its own, since a revocation
+/// deletes it.
 pub(crate) const PERMITS: Table<String, Lineage> =
     Table::<String, Lineage>::new("federation_permits", "_sys:federation/permit/{}")
         .credentials("followed cluster", |name, lineage| (name.clone(), lineage));
-/// A random number from each leader. It tells histories apart that have the same revisions, as after the return of
-/// an old data folder.
+/// A random number from each leader. It tells histories apart that have the same revisions, as after the return
+/// of an old data folder.
 pub(crate) const MARK: Table<Only, u64> = Table::new("federation_mark", "_sys:federation/mark");
 pub(crate) const HEARD: Table<String, Heard> =
     Table::<String, Heard>::new("federation_contacts", "_sys:federation/heard/{}")

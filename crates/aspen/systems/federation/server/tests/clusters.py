@@ -31,9 +31,9 @@ class Cluster(Nodes):
         for number in self.nodes:
             self.launch(number, ["aspen-node", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
 
-    def follow(self, source, shared, *options):
+    def follow(self, source, shared, *options, **env):
         invitation = source.cli("federation", "share", "--with", self.name, *shared.split())
-        self.cli("federation", "follow", "-", *options, input=invitation)
+        self.cli("federation", "follow", "-", *options, input=invitation, **env)
 
     def source(self, source):
         # Nodes that have just started may have no leader yet.

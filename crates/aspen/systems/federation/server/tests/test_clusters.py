@@ -153,7 +153,7 @@ class Rights(Network):
     def test_a_source_ends_with_the_administrator_who_added_it(self):
         paris, berlin = self.cluster("paris", 1), self.cluster("berlin", 1)
         token = berlin.cli("-q", "token", "create", "mal", "--capability", "admin").strip()
-        berlin.follow(paris, "--keys config/", "--token", token)
+        berlin.follow(paris, "--keys config/", ASPEN_TOKEN=token)
         berlin.cli("token", "revoke", "mal")
         eventually(lambda: berlin.source(paris)["state"] == "ended")
         paris.cli("kv", "set", "config/a", "1")

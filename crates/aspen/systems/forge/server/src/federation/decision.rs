@@ -1,7 +1,7 @@
 //! What an import does with one ref.
 //!
-//! Invariants: only the source that gave a ref all its values rewinds or deletes it; a value that the source got from this copy
-//! never undoes a local change.
+//! Invariants: only the source that gave a ref all its values rewinds or deletes it; a value that the source
+//! got from this copy never undoes a local change.
 
 use aspen_forge::Oid;
 

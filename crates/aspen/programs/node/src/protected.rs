@@ -35,7 +35,7 @@ const PROTECTED: [(&str, &str); 23] = [
     ("_sys:federation/", "federation"),
     ("__aspen_origin:", "federation"),
     // Nodes load these rows without the limits that a change must pass.
-    ("automerge:", "doc"),
+    ("_sys:doc/", "doc"),
     // A forged reply would tell a client that its change has happened.
     ("_sys:reply/", "help"),
     // These start commands on workers.

@@ -63,7 +63,7 @@ fn a_token_reaches_only_its_prefixes() {
     for line in ["doc set c/1 x 1", "doc rm a/1", "doc merge a/1 --from b/1"] {
         assert_eq!(run(&token, line).code, 5, "{line}");
     }
-    assert_eq!(run(&root, "kv set automerge:document/a/1 x").code, 5);
+    assert_eq!(run(&root, "kv set _sys:doc/document/a/1 x").code, 5);
 }
 
 #[test]

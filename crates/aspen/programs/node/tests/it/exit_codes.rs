@@ -215,7 +215,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("doc fork notes notes", 4),
     ("doc merge none --from notes", NOT_FOUND),
     ("doc export none file", NOT_FOUND),
-    ("doc import none /dev/null", USAGE),
+    ("doc import none FILE", USAGE),
     ("doc rm none", NOT_FOUND),
     ("secret put s a=b", 0),
     ("secret patch s a=c", 0),

@@ -66,7 +66,7 @@ choice! {
 }
 
 pub(crate) const DOCUMENTS: Table<String, DocumentRow> =
-    Table::<String, DocumentRow>::new("documents", "automerge:document/{}")
+    Table::<String, DocumentRow>::new("documents", "_sys:doc/document/{}")
         .columns(&[
             Column::text("name", |name, _| name.clone()),
             Column::text("url", |_, row| row.about.id.url()),
@@ -78,10 +78,10 @@ pub(crate) const DOCUMENTS: Table<String, DocumentRow> =
         .key_columns(1)
         .readers(Scope::Documents, |name, _| name);
 
-pub(crate) const IDS: Table<String, IdRow> = Table::new("document_ids", "automerge:id/{}");
+pub(crate) const IDS: Table<String, IdRow> = Table::new("document_ids", "_sys:doc/id/{}");
 
 pub(crate) const SEGMENTS: Table<(String, Hex), Segment> =
-    Table::<(String, Hex), Segment>::new("document_segments", "automerge:segment/{}:{}")
+    Table::<(String, Hex), Segment>::new("document_segments", "_sys:doc/segment/{}:{}")
         .blobs(BLOBS, |segment| match segment {
             Segment::Inline { .. } => Vec::new(),
             Segment::Blob { hash } => vec![hash.0],
@@ -100,7 +100,7 @@ record! {
 
 /// By document, upload and place.
 pub(crate) const PIECES: Table<(String, Hex, Hex), Piece> =
-    Table::new("document_pieces", "automerge:piece/{}:{}:{}");
+    Table::new("document_pieces", "_sys:doc/piece/{}:{}:{}");
 
 pub(crate) fn not_found(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("the document {name} does not exist"))

@@ -162,8 +162,13 @@ impl Client {
     }
 
     /// The record of its token, for services of the mesh that check it themselves.
-    pub fn token(&self) -> Option<&Bytes> {
-        self.requests.routing.token.as_ref()
+    pub fn token(&self) -> Option<Bytes> {
+        lock(&self.requests.routing.token).clone()
+    }
+
+    /// Sends another token from the next request on, such as a renewed token. Clones of the client do so too.
+    pub fn set_token(&self, record: Bytes) {
+        *lock(&self.requests.routing.token) = Some(record);
     }
 
     /// Ends all sessions. Requests under way fail.

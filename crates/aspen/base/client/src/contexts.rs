@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use aspen_api::ClusterTicket;
 use aspen_auth::{LOGIN, Token};
 use net_crypto::write_private;
+use net_types::{Exit, Failure};
 
 use crate::{TicketFileError, read_local_ticket, read_ticket_file, ticket_from, token_from};
 
@@ -62,6 +63,39 @@ impl Target {
             Ok(None) => current(),
             Err(error @ TicketFileError::NotInGroup { .. }) => current()?.map(Some).ok_or(error),
             Err(error) => Err(error),
+        }
+    }
+
+    /// As [`Target::find`], for a command line: it fails without a cluster. Messages call the source of `ticket`
+    /// by the name `option`.
+    pub fn require(
+        ticket: Option<&str>,
+        context: Option<&str>,
+        option: &str,
+    ) -> Result<Self, Failure> {
+        Self::find(ticket, context).map_err(|error| unusable(&error, option))?.ok_or_else(|| {
+            Failure::not_connected(
+                "no cluster to talk to: no node runs on this machine. Log in with \"aspen-cli login\", start a \
+                 development cluster with \"aspen-node dev\" or the installed node with \"sudo systemctl start aspen\", \
+                 or name a cluster with --ticket or ASPEN_TICKET",
+            )
+        })
+    }
+}
+
+fn unusable(error: &TicketFileError, option: &str) -> Failure {
+    match error {
+        TicketFileError::Text(_) | TicketFileError::Neither { .. } => {
+            Failure::usage(format!("{option}: {error}"))
+        }
+        TicketFileError::NoContext { .. } => Failure::usage(error.to_string()),
+        TicketFileError::NotInGroup { .. } => {
+            Failure { exit: Exit::Denied, code: "FORBIDDEN", message: error.to_string() }
+        }
+        TicketFileError::Io { .. }
+        | TicketFileError::Unsafe { .. }
+        | TicketFileError::Malformed { .. } => {
+            Failure { exit: Exit::Usage, code: "BAD_TICKET_FILE", message: error.to_string() }
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Routing {
     pub(crate) node: MeshNode,
     service: ServiceName,
     waits: ServiceName,
-    pub(crate) token: Option<Bytes>,
+    pub(crate) token: Mutex<Option<Bytes>>,
     should_follow_leader: bool,
     pub(crate) peers: Mutex<Peers>,
     /// The presumed leader: the peer that last answered as the leader, or was reported to lead.
@@ -59,7 +59,7 @@ impl Routing {
     /// The same members and token over another node.
     pub(crate) fn on(&self, node: MeshNode) -> Self {
         let peers = lock(&self.peers).addrs();
-        Self::new(node, peers, self.token.clone(), self.should_follow_leader)
+        Self::new(node, peers, lock(&self.token).clone(), self.should_follow_leader)
     }
 
     /// The members `peers`, at least one, over a node.
@@ -73,7 +73,7 @@ impl Routing {
             node,
             service: ServiceName::new(service::CLIENT).expect("a constant name is valid"),
             waits: ServiceName::new(service::WAITS).expect("a constant name is valid"),
-            token,
+            token: Mutex::new(token),
             should_follow_leader,
             peers: Mutex::new(Peers::new(peers)),
             preferred: watch::Sender::new(0),
@@ -172,7 +172,8 @@ impl Routing {
     }
 
     pub(crate) fn frame<R: Request>(&self, request: &R, id: RequestId) -> Bytes {
-        RequestFrame::of(request, id, self.token.as_ref())
+        let token = lock(&self.token).clone();
+        RequestFrame::of(request, id, token.as_ref())
     }
 
     /// The index of a member that was named as the leader.

@@ -13,5 +13,5 @@ pub use requests::*;
 pub async fn query(client: &Client, query: &Query) -> Result<Answer, Failure> {
     // The query carries the token itself, so there is no access to renew.
     let member = Access::open(client, OpenSql {}, |_| u32::MAX.into()).await?.member();
-    Answer::ask(client.node(), member, client.token(), query).await
+    Answer::ask(client.node(), member, client.token().as_ref(), query).await
 }

@@ -57,6 +57,8 @@ const HARMLESS: &[&str] = &[
 
 /// What a client says of an object beside its bytes.
 const PROPERTIES: &[&str] = &["x-amz-acl", "x-amz-meta-*", "x-amz-storage-class"];
+/// Whether a copy keeps the properties of its source. s3fs also sends `REPLACE` with uploads.
+const DIRECTIVE: &str = "x-amz-metadata-directive";
 const TAGS: &[&str] = &["if-match", "if-none-match"];
 const PART: &[&str] = &["partNumber", "uploadId"];
 const LIST: &[&str] = &["delimiter", "encoding-type", "prefix"];
@@ -82,17 +84,13 @@ const SOURCE: &[&str] = &[
 const OPERATIONS: [Operation; 22] = [
     of("AbortMultipartUpload", Action::Write, &[&["uploadId"]]),
     of("CompleteMultipartUpload", Action::Write, &[&["uploadId", "x-amz-mp-object-size"], TAGS]),
-    of(
-        "CopyObject",
-        Action::Write,
-        &[PROPERTIES, SOURCE, &["x-amz-metadata-directive", "x-amz-tagging-directive"]],
-    ),
+    of("CopyObject", Action::Write, &[PROPERTIES, SOURCE, &[DIRECTIVE, "x-amz-tagging-directive"]]),
     of(
         "CreateBucket",
         Action::Write,
         &[&["x-amz-acl", "x-amz-bucket-object-lock-enabled", "x-amz-object-ownership"]],
     ),
-    of("CreateMultipartUpload", Action::Write, &[PROPERTIES, &["uploads"]]),
+    of("CreateMultipartUpload", Action::Write, &[PROPERTIES, &["uploads", DIRECTIVE]]),
     of("DeleteBucket", Action::Delete, &[]),
     of("DeleteObject", Action::Delete, &[&["if-match", "versionId"]]),
     of("DeleteObjects", Action::Delete, &[&["delete"]]),
@@ -127,7 +125,7 @@ const OPERATIONS: [Operation; 22] = [
         ],
     ),
     of("ListParts", Action::Read, &[&["max-parts", "part-number-marker", "uploadId"]]),
-    of("PutObject", Action::Write, &[PROPERTIES, TAGS]),
+    of("PutObject", Action::Write, &[PROPERTIES, TAGS, &[DIRECTIVE]]),
     of("UploadPart", Action::Write, &[PART]),
     of("UploadPartCopy", Action::Write, &[PART, SOURCE, &["x-amz-copy-source-range"]]),
 ];
@@ -181,7 +179,9 @@ impl Operation {
             let values = VALUES.iter().find(|(limited, _)| *limited == name);
             let is_known =
                 |values: &[&str]| values.iter().any(|one| one.eq_ignore_ascii_case(&value));
-            if values.is_some_and(|(_, values)| !is_known(values)) {
+            let lacks_source =
+                name == DIRECTIVE && self.name != "CopyObject" && !is_known(&["REPLACE"]);
+            if lacks_source || values.is_some_and(|(_, values)| !is_known(values)) {
                 return Err(s3_error!(
                     NotImplemented,
                     "{name} does not support the value {value:?}"
@@ -241,6 +241,7 @@ mod tests {
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
             ("x-amz-object-lock-mode", "COMPLIANCE"),
             ("x-amz-tagging", "a=b"),
+            (DIRECTIVE, "COPY"),
             ("x-amz-acl", "public-read"),
             ("x-amz-trailer", "x-amz-checksum-md5"),
             ("if-unmodified-since", "Tue, 27 Mar 2007 19:36:42 GMT"),
@@ -248,7 +249,8 @@ mod tests {
             assert_eq!(check("PutObject", "", &[(name, value)]), "NotImplemented", "{name}");
         }
         assert_eq!(check("PutObject", "X-Amz-Tagging=a%3Db", &[]), "NotImplemented");
-        let usual = [("x-amz-acl", "private"), ("x-amz-storage-class", "STANDARD")];
+        let usual =
+            [("x-amz-acl", "private"), ("x-amz-storage-class", "STANDARD"), (DIRECTIVE, "REPLACE")];
         assert_eq!(check("PutObject", "", &usual), "");
     }
 }

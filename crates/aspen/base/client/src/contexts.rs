@@ -66,8 +66,8 @@ impl Target {
         }
     }
 
-    /// As [`Target::find`], for a command line: it fails without a cluster. Messages call the source of `ticket`
-    /// by the name `option`.
+    /// As [`Target::find`], for a command line: it fails without a cluster. Messages call the source of
+    /// `ticket` by the name `option`.
     pub fn require(
         ticket: Option<&str>,
         context: Option<&str>,

@@ -2,25 +2,29 @@
 //!
 //! Invariant: bytes whose digest or checksum is wrong never become an object.
 
-use std::io::{self, Read};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::io;
 
 use aspen_auth::s3::BLOB_NAME;
 use aspen_blobs::{BlobsError, Hold, RowBlobs};
-use bytes::{Buf, Bytes};
+use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
+use aspen_transfers::{Incoming, Outgoing, Reservation, SendError, Transfer, TransferError, wait};
+use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use net_blobs::{BlobError, Blobs, KeepOptions, Part};
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256};
 use s3s::dto::{Checksum, ChecksumAlgorithm, StreamingBlob};
 use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders, s3_error};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
-use crate::limits::{MAX_S3_SMALL_BYTES, S3_READ_PATIENCE};
-use crate::transfers::{Reservation, Transfer};
+/// The error for a transfer that gives way to others.
+pub(crate) fn crowded(error: TransferError) -> S3Error {
+    match error {
+        TransferError::Busy => s3_error!(SlowDown, "{error}: retry, or raise --s3-memory-mib"),
+        TransferError::Stalled => s3_error!(RequestTimeout, "{error}"),
+    }
+}
 
 /// An error of the blobs for clients.
 pub(crate) fn failed(error: BlobsError) -> S3Error {
@@ -71,26 +75,6 @@ impl Received {
     }
 }
 
-/// Reads what a task sends.
-struct Incoming {
-    pieces: mpsc::Receiver<io::Result<Bytes>>,
-    next: Bytes,
-}
-
-impl Read for Incoming {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.next.is_empty() {
-            match self.pieces.blocking_recv() {
-                Some(piece) => self.next = piece?,
-                None => return Ok(0),
-            }
-        }
-        let len = buffer.len().min(self.next.len());
-        self.next.copy_to_slice(&mut buffer[..len]);
-        Ok(len)
-    }
-}
-
 /// Stores a body as a blob.
 pub(crate) async fn receive(
     blobs: &RowBlobs,
@@ -99,15 +83,15 @@ pub(crate) async fn receive(
     transfer: Transfer,
 ) -> S3Result<Received> {
     let bytes = expected.bytes.and_then(|bytes| u64::try_from(bytes).ok());
-    if bytes.is_none_or(|bytes| bytes > MAX_S3_SMALL_BYTES as u64) {
-        let mut reservation = transfer.upload(bytes).await?;
+    if bytes.is_none_or(|bytes| bytes > MAX_SMALL_TRANSFER_BYTES as u64) {
+        let mut reservation = transfer.upload(bytes).await.map_err(crowded)?;
         return store(blobs, body, expected, Some(&mut reservation)).await;
     }
     // Storing takes a thread, so it begins once the client has sent everything.
     let mut whole = Vec::new();
     while let Some(piece) = next_piece(&mut body).await? {
         whole.extend_from_slice(&piece);
-        if whole.len() > MAX_S3_SMALL_BYTES {
+        if whole.len() > MAX_SMALL_TRANSFER_BYTES {
             return Err(s3_error!(IncompleteBody, "the body is longer than its request says"));
         }
     }
@@ -122,9 +106,9 @@ pub(crate) async fn store(
     expected: Expected,
     reservation: Option<&mut Reservation>,
 ) -> S3Result<Received> {
-    let (tell, pieces) = mpsc::channel(4);
+    let (tell, incoming) = Incoming::channel();
     let options = KeepOptions::named(BLOB_NAME);
-    let stored = blobs.put(Incoming { pieces, next: Bytes::new() }, &options);
+    let stored = blobs.put(incoming, &options);
     let (read, stored) = tokio::join!(pass(body, &expected, tell, reservation), stored);
     let (md5, checksum) = read?;
     let (stored, hold) = stored.map_err(failed)?;
@@ -134,17 +118,6 @@ pub(crate) async fn store(
 async fn next_piece(body: &mut Option<StreamingBlob>) -> S3Result<Option<Bytes>> {
     let Some(body) = body else { return Ok(None) };
     body.next().await.transpose().map_err(|error| s3_error!(IncompleteBody, "{error}"))
-}
-
-/// Waits for the client, under the rules of a reservation if there is one.
-async fn wait<T>(
-    reservation: Option<&mut Reservation>,
-    client: impl Future<Output = T>,
-) -> S3Result<T> {
-    match reservation {
-        Some(reservation) => reservation.wait(client).await,
-        None => Ok(client.await),
-    }
 }
 
 /// Passes a body on, and checks it at its end. After a fault, what was passed on ends with an error, so that no
@@ -157,7 +130,9 @@ async fn pass(
 ) -> S3Result<([u8; 16], Option<NamedChecksum>)> {
     let passed = async {
         let (mut md5, mut sums, mut len) = (Md5::new(), hashers(expected), 0);
-        while let Some(piece) = wait(reservation.as_deref_mut(), next_piece(&mut body)).await?? {
+        while let Some(piece) =
+            wait(reservation.as_deref_mut(), next_piece(&mut body)).await.map_err(crowded)??
+        {
             reservation.iter_mut().for_each(|reservation| reservation.moved(piece.len()));
             md5.update(&piece);
             sums.update(&piece);
@@ -243,66 +218,15 @@ pub(crate) async fn send(
     range: std::ops::Range<u64>,
     reservation: Option<Reservation>,
 ) -> S3Result<StreamingBlob> {
-    let (tell, mut pieces) = mpsc::channel(1);
-    let (len, read) = (range.end - range.start, blobs.read_range(data, range));
-    tokio::spawn(deliver(read, len, tell, reservation));
-    let late = || s3_error!(ServiceUnavailable, "no node sends the object's contents: retry later");
-    let first = timeout(S3_READ_PATIENCE, pieces.recv()).await.map_err(|_| late())?;
-    let first = first.transpose().map_err(|error| match error {
-        // All members have answered, so waiting does not help.
-        BlobError::NotFound(_) | BlobError::Incomplete(_) | BlobError::Malformed(_) => {
-            // Clients would repeat a request that gets a 500 for a long time.
+    match Outgoing::start(blobs, data, range, reservation).await {
+        Ok(pieces) => Ok(StreamingBlob::wrap(pieces)),
+        // Clients would repeat a request that gets a 500 for a long time.
+        Err(error @ SendError::Lost(_)) => {
             let code = S3ErrorCode::Custom("ContentsLost".into());
-            let mut lost =
-                S3Error::with_message(code, format!("the object's contents are lost: {error}"));
+            let mut lost = S3Error::with_message(code, error.to_string());
             lost.set_status_code(hyper::StatusCode::GONE);
-            lost
+            Err(lost)
         }
-        error => s3_error!(ServiceUnavailable, "cannot read the object's contents now: {error}"),
-    })?;
-    Ok(StreamingBlob::wrap(Outgoing { first, pieces }))
-}
-
-/// Hands `left` bytes to the answer in short parts, so that the client's progress shows.
-async fn deliver(
-    read: impl Stream<Item = Result<Bytes, BlobError>>,
-    mut left: u64,
-    tell: mpsc::Sender<Result<Bytes, BlobError>>,
-    mut reservation: Option<Reservation>,
-) -> Option<()> {
-    let mut read = std::pin::pin!(read);
-    while let Some(piece) = read.next().await {
-        let mut piece = match piece {
-            Ok(piece) => piece,
-            Err(error) => return tell.send(Err(error)).await.ok(),
-        };
-        while !piece.is_empty() {
-            let part = piece.split_to(piece.len().min(MAX_S3_SMALL_BYTES));
-            let len = part.len();
-            left = left.saturating_sub(len as u64);
-            // The last parts outlive the reservation, and must not keep their whole piece in memory.
-            let is_tail = left < 2 * MAX_S3_SMALL_BYTES as u64;
-            let part = if is_tail { Bytes::copy_from_slice(&part) } else { part };
-            wait(reservation.as_mut(), tell.send(Ok(part))).await.ok()?.ok()?;
-            reservation.iter_mut().for_each(|reservation| reservation.moved(len));
-        }
-    }
-    // Once the channel has room again, the answer has taken the last part.
-    wait(reservation.as_mut(), tell.reserve()).await.ok()?.ok().map(drop)
-}
-
-struct Outgoing {
-    first: Option<Bytes>,
-    pieces: mpsc::Receiver<Result<Bytes, BlobError>>,
-}
-
-impl Stream for Outgoing {
-    type Item = Result<Bytes, BlobError>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        match self.first.take() {
-            Some(first) => Poll::Ready(Some(Ok(first))),
-            None => self.pieces.poll_recv(cx),
-        }
+        Err(error) => Err(s3_error!(ServiceUnavailable, "{error}: retry later")),
     }
 }

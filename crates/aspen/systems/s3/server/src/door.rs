@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use aspen_transfers::Transfers;
 use net_blobs::Blobs;
 use net_door::{Door, Listener, Stop, http_settings, serve_requests};
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -16,7 +17,6 @@ use crate::limits::MAX_S3_DOCUMENT_BYTES;
 use crate::names::Names;
 use crate::origins::Origins;
 use crate::service::Objects;
-use crate::transfers::Transfers;
 
 /// Serves S3. Rows are in the store, and bytes in the blobs.
 pub(crate) struct S3Door {

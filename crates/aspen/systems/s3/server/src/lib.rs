@@ -27,7 +27,6 @@ mod rows;
 mod service;
 mod signatures;
 mod tidy;
-mod transfers;
 mod uploads;
 
 pub use part::{Settings, part};

@@ -5,8 +5,6 @@ use core::time::Duration;
 /// Bytes of an XML document, such as a list of 1,000 objects to delete. The door reads it into memory once the
 /// signature is checked.
 pub const MAX_S3_DOCUMENT_BYTES: usize = 4 << 20;
-/// Time for the first bytes of an object, after which the client hears that they cannot be read now.
-pub const S3_READ_PATIENCE: Duration = Duration::from_secs(20);
 /// Time for joining the parts of an upload, after which the answer begins. An error is then part of the answer,
 /// which some clients overlook.
 pub const S3_JOIN_PATIENCE: Duration = Duration::from_secs(20);
@@ -16,15 +14,3 @@ pub const MAX_S3_LINK_SECONDS: u64 = 7 * 24 * 3_600;
 pub const MAX_S3_SKEW_SECONDS: u64 = 15 * 60;
 /// Memory of all uploads and downloads, in MiB, unless `--s3-memory-mib` sets it.
 pub const DEFAULT_S3_MEMORY_MIB: u32 = 384;
-/// Memory that one transfer reserves at most, in MiB: the pieces that it has under way.
-pub const MAX_S3_TRANSFER_MIB: u32 = 8;
-/// Uploads at the same time. Each has one of the 512 threads that the store needs too.
-pub const MAX_S3_UPLOADS: u32 = 128;
-/// Bytes of an object that is transferred without a reservation; each connection can hold as many.
-pub const MAX_S3_SMALL_BYTES: usize = 64 << 10;
-/// Time for which a transfer waits for memory.
-pub const S3_TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
-/// The lowest rate of a transfer while other transfers wait.
-pub const MIN_S3_BYTES_PER_SECOND: usize = 64 << 10;
-/// Time by which a transfer may fall behind that rate.
-pub const S3_STALL_TIME: Duration = Duration::from_secs(5);

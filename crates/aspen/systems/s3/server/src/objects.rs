@@ -3,6 +3,8 @@
 use std::ops::Range;
 
 use aspen_api::kv::Compare;
+use aspen_transfers::Transfer;
+use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use data_encoding::BASE64URL_NOPAD;
 use hyper::header::HeaderValue;
 use net_blobs::{BlobHash, Blobs};
@@ -14,13 +16,11 @@ use s3s::dto::{
 };
 use s3s::{S3Result, TrailingHeaders, s3_error};
 
-use crate::body::{Expected, receive, send};
+use crate::body::{Expected, crowded, receive, send};
 use crate::catalog::{Catalog, ChangeOptions, Condition, failed, unchanged};
 use crate::conditions::{ReadConditions, of_write, time};
-use crate::limits::MAX_S3_SMALL_BYTES;
 use crate::listing::{Encoding, Page, Query, name_of};
 use crate::rows::{OBJECTS, ObjectRow, Properties, object_key};
-use crate::transfers::Transfer;
 
 /// Names in one answer.
 const MAX_LISTED: i32 = 1_000;
@@ -186,8 +186,8 @@ pub(crate) async fn get(
     let range = input.range.filter(|_| is_unchanged(if_range.as_ref(), &object));
     let (range, content_range) = part(&object, range)?;
     let shows_checksum = input.checksum_mode.is_some() && content_range.is_none();
-    let reservation = match object.data.bytes > MAX_S3_SMALL_BYTES as u64 {
-        true => Some(transfer.download(object.data.bytes).await?),
+    let reservation = match object.data.bytes > MAX_SMALL_TRANSFER_BYTES as u64 {
+        true => Some(transfer.download(object.data.bytes).await.map_err(crowded)?),
         false => None,
     };
     let body = send(blobs, object.data, range.clone(), reservation).await?;

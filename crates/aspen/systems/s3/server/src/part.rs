@@ -2,6 +2,7 @@
 
 use aspen_door::WebPart;
 use aspen_part::{InvalidSetting, Part, Site};
+use aspen_transfers::Transfers;
 use clap::Args;
 
 use crate::catalog::Catalog;
@@ -12,7 +13,6 @@ use crate::names::Names;
 use crate::origins::Origins;
 use crate::rows::TABLES;
 use crate::tidy;
-use crate::transfers::Transfers;
 
 /// Where a node serves S3.
 #[derive(Clone, Debug, Default, Args)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aspen_api::KeyValueStore;
 use aspen_table::Page;
+use aspen_transfers::{Transfer, Transfers};
 use async_trait::async_trait;
 use hyper::header::IF_RANGE;
 use net_blobs::Blobs;
@@ -27,7 +28,6 @@ use crate::catalog::{Catalog, ChangeOptions, Condition, failed};
 use crate::conditions::{of_write, time};
 use crate::gate::Gate;
 use crate::rows::{BUCKETS, BucketRow};
-use crate::transfers::{Transfer, Transfers};
 use crate::{access, objects, uploads};
 
 /// Objects that one request removes, by the protocol.

@@ -6,6 +6,7 @@
 use aspen_api::{ApiError, KeyValueStore};
 use aspen_auth::s3::BLOB_NAME;
 use aspen_table::{Hex, Page, Row};
+use aspen_transfers::Transfer;
 use data_encoding::HEXLOWER;
 use net_blobs::{Blobs, KeepOptions, Part as Data};
 use rand_core::{OsRng, RngCore};
@@ -20,14 +21,13 @@ use s3s::dto::{
 use s3s::{S3Result, TrailingHeaders, s3_error};
 use tokio::time::timeout;
 
-use crate::body::{self, Expected, receive, send, store};
+use crate::body::{self, Expected, crowded, receive, send, store};
 use crate::catalog::{Catalog, ChangeOptions, exists, failed};
 use crate::conditions::{ReadConditions, of_write, time};
 use crate::limits::S3_JOIN_PATIENCE;
 use crate::listing::{Encoding, Query, name_of};
 use crate::objects::{etag, properties, source};
 use crate::rows::{ObjectRow, PARTS, PartRow, Path, UPLOADS, UploadRow, upload_id, upload_key};
-use crate::transfers::Transfer;
 
 /// Bytes of each part but the last.
 const MIN_PART_BYTES: u64 = 5 << 20;
@@ -153,7 +153,7 @@ pub(crate) async fn copy_part(
         trailers: None,
     };
     // No client can stall a copy.
-    let _reservation = transfer.upload(None).await?;
+    let _reservation = transfer.upload(None).await.map_err(crowded)?;
     let source = send(blobs, object.data, part, None).await?;
     let received = store(&catalog.row_blobs(blobs), Some(source), expected, None).await?;
     let part =

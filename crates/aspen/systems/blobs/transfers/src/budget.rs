@@ -13,20 +13,31 @@ use std::time::Duration;
 
 use net_door::Client;
 use net_types::lock;
-use s3s::{S3Result, s3_error};
+use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
-    MAX_S3_TRANSFER_MIB, MAX_S3_UPLOADS, MIN_S3_BYTES_PER_SECOND, S3_STALL_TIME,
-    S3_TRANSFER_PATIENCE,
+    MAX_TRANSFER_MIB, MAX_UPLOADS, MIN_TRANSFER_BYTES_PER_SECOND, TRANSFER_PATIENCE,
+    TRANSFER_STALL_TIME,
 };
 
 /// Time between two checks whether a client stalls.
 const CHECK: Duration = Duration::from_millis(500);
 
+/// Why a transfer gives way to others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum TransferError {
+    /// No memory became free in time.
+    #[error("too many transfers")]
+    Busy,
+    /// The client is too slow.
+    #[error("the transfer is too slow, and others wait")]
+    Stalled,
+}
+
 /// The memory of all transfers, in MiB.
-pub(crate) struct Transfers {
+pub struct Transfers {
     budget: u32,
     free: Arc<Semaphore>,
     shares: Mutex<HashMap<Option<IpAddr>, Weak<Share>>>,
@@ -41,13 +52,15 @@ struct Share {
 }
 
 /// A client that wants to transfer an object.
-pub(crate) struct Transfer {
-    pub(crate) all: Arc<Transfers>,
-    pub(crate) client: Option<Client>,
+pub struct Transfer {
+    /// The memory that it shares.
+    pub all: Arc<Transfers>,
+    /// Its connection.
+    pub client: Option<Client>,
 }
 
 /// The memory of one transfer.
-pub(crate) struct Reservation {
+pub struct Reservation {
     transfer: Transfer,
     /// How far the client is behind the lowest rate.
     delay: Duration,
@@ -64,7 +77,8 @@ impl Drop for Waiting<'_> {
 }
 
 impl Transfers {
-    pub(crate) fn new(budget_mib: u32) -> Self {
+    /// Shares so much memory.
+    pub fn new(budget_mib: u32) -> Self {
         let (shares, waiting) = Default::default();
         let free = Arc::new(Semaphore::new(budget_mib as usize));
         Self { budget: budget_mib, free, shares, waiting }
@@ -86,20 +100,24 @@ impl Transfers {
     }
 }
 
+fn mib_for(bytes: u64) -> u32 {
+    bytes.div_ceil(1 << 20).min(MAX_TRANSFER_MIB.into()) as u32
+}
+
 impl Transfer {
     /// Waits for the memory to send an object of this size.
-    pub(crate) async fn download(self, bytes: u64) -> S3Result<Reservation> {
-        self.reserve(bytes, 1).await
+    pub async fn download(self, bytes: u64) -> Result<Reservation, TransferError> {
+        self.reserve(mib_for(bytes).max(1)).await
     }
 
     /// Waits for the memory and the thread to receive an object, whose size may be unknown.
-    pub(crate) async fn upload(self, bytes: Option<u64>) -> S3Result<Reservation> {
-        let least = self.all.budget.div_ceil(MAX_S3_UPLOADS);
-        self.reserve(bytes.unwrap_or(u64::MAX), least).await
+    pub async fn upload(self, bytes: Option<u64>) -> Result<Reservation, TransferError> {
+        let least = self.all.budget.div_ceil(MAX_UPLOADS);
+        self.reserve(mib_for(bytes.unwrap_or(u64::MAX)).max(least)).await
     }
 
-    async fn reserve(self, bytes: u64, least_mib: u32) -> S3Result<Reservation> {
-        let mib = (bytes.div_ceil(1 << 20).min(MAX_S3_TRANSFER_MIB.into()) as u32).max(least_mib);
+    /// Waits for so much memory.
+    pub async fn reserve(self, mib: u32) -> Result<Reservation, TransferError> {
         let share = self.all.share(self.client.as_ref().map(Client::network));
         let acquire = async {
             self.all.waiting.fetch_add(1, Relaxed);
@@ -108,10 +126,8 @@ impl Transfer {
             let _turn = share.turn.lock().await;
             Some([own, self.all.free.clone().acquire_many_owned(mib).await.ok()?])
         };
-        let permits = timeout(S3_TRANSFER_PATIENCE, acquire).await.ok().flatten();
-        let permits = permits.ok_or_else(|| {
-            s3_error!(SlowDown, "too many transfers: retry, or raise --s3-memory-mib")
-        })?;
+        let permits = timeout(TRANSFER_PATIENCE, acquire).await.ok().flatten();
+        let permits = permits.ok_or(TransferError::Busy)?;
         Ok(Reservation { transfer: self, delay: Duration::ZERO, _held: (share, permits) })
     }
 }
@@ -119,16 +135,16 @@ impl Transfer {
 impl Reservation {
     /// Waits for the client. If it is too slow while other transfers wait, this closes its connection and
     /// fails.
-    pub(crate) async fn wait<T>(&mut self, client: impl Future<Output = T>) -> S3Result<T> {
+    pub async fn wait<T>(&mut self, client: impl Future<Output = T>) -> Result<T, TransferError> {
         let mut client = pin!(client);
         loop {
             let begun = Instant::now();
             let outcome = timeout(CHECK, &mut client).await;
             // An old delay must not count for ever.
-            self.delay = (self.delay + begun.elapsed()).min(2 * S3_STALL_TIME);
-            if self.delay > S3_STALL_TIME && self.transfer.all.waiting.load(Relaxed) > 0 {
+            self.delay = (self.delay + begun.elapsed()).min(2 * TRANSFER_STALL_TIME);
+            if self.delay > TRANSFER_STALL_TIME && self.transfer.all.waiting.load(Relaxed) > 0 {
                 self.transfer.client.iter().for_each(Client::evict);
-                return Err(s3_error!(RequestTimeout, "the transfer is too slow, and others wait"));
+                return Err(TransferError::Stalled);
             }
             if let Ok(output) = outcome {
                 return Ok(output);
@@ -137,8 +153,8 @@ impl Reservation {
     }
 
     /// Notes that the client has sent or taken bytes.
-    pub(crate) fn moved(&mut self, bytes: usize) {
-        let earned = Duration::from_secs_f64(bytes as f64 / MIN_S3_BYTES_PER_SECOND as f64);
+    pub fn moved(&mut self, bytes: usize) {
+        let earned = Duration::from_secs_f64(bytes as f64 / MIN_TRANSFER_BYTES_PER_SECOND as f64);
         self.delay = self.delay.saturating_sub(earned);
     }
 }
@@ -154,15 +170,15 @@ mod tests {
 
     use super::*;
 
-    async fn download(all: &Arc<Transfers>) -> S3Result<Reservation> {
+    async fn download(all: &Arc<Transfers>) -> Result<Reservation, TransferError> {
         Transfer { all: all.clone(), client: None }.download(u64::MAX).await
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stalled_client_keeps_its_memory_only_while_no_other_transfer_waits() {
-        let all = Arc::new(Transfers::new(2 * MAX_S3_TRANSFER_MIB));
+        let all = Arc::new(Transfers::new(2 * MAX_TRANSFER_MIB));
         let mut first = download(&all).await.unwrap();
-        assert!(first.wait(sleep(10 * S3_STALL_TIME)).await.is_ok());
+        assert!(first.wait(sleep(10 * TRANSFER_STALL_TIME)).await.is_ok());
         assert!(download(&all).now_or_never().is_none());
         let stalled = async move { first.wait(pending::<()>()).await };
         let (first, second) = tokio::join!(stalled, download(&all));
@@ -171,15 +187,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_keeps_up_is_not_cut_and_the_waiting_client_hears_why() {
-        let all = Arc::new(Transfers::new(2 * MAX_S3_TRANSFER_MIB));
+        let all = Arc::new(Transfers::new(2 * MAX_TRANSFER_MIB));
         let mut first = download(&all).await.unwrap();
         let steady = async {
             for _ in 0..100 {
                 first.wait(sleep(Duration::from_secs(1))).await.unwrap();
-                first.moved(MIN_S3_BYTES_PER_SECOND + 1_000);
+                first.moved(MIN_TRANSFER_BYTES_PER_SECOND + 1_000);
             }
         };
         let ((), second) = tokio::join!(steady, download(&all));
-        assert_eq!(second.err().unwrap().code().as_str(), "SlowDown");
+        assert_eq!(second.err(), Some(TransferError::Busy));
     }
 }

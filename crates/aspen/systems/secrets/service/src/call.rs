@@ -21,6 +21,16 @@ numbers! {
         /// Lists the names below it.
         List = 5,
     }
+
+    /// What [`UseSystemKey`] does.
+    pub enum KeyAction {
+        /// Creates the key unless it exists, and answers with its public key.
+        Create = 1,
+        /// Answers with the signature of the input.
+        Sign = 2,
+        /// Deletes the key, whether or not it exists.
+        Delete = 3,
+    }
 }
 
 record! {
@@ -66,6 +76,12 @@ record! {
         pub damaged_count: u32,
         /// Where the next page begins; absent after the last one.
         pub next: Option<Bytes> [MAX_CONTINUATION_TOKEN_BYTES],
+    }
+
+    /// The answer to [`UseSystemKey`].
+    pub struct SystemKeyReply {
+        /// A public key, a signature, or nothing.
+        pub bytes: Bytes [64],
     }
 
     /// A name in a certificate.
@@ -195,6 +211,21 @@ request! {
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("replace the keys of secrets");
     next: |_, page| page.next.clone().map(|next| Self { after: Some(next) });
+
+    /// Uses an Ed25519 key of Transit that belongs to a system, and that no token reaches. Only the node's own
+    /// systems may ask.
+    pub struct UseSystemKey {
+        /// The key's name, which begins with that of the system.
+        pub name: String [MAX_PATH_BYTES],
+        /// What to do.
+        pub action: KeyAction,
+        /// The bytes to sign.
+        pub input: Bytes [aspen_api::limits::MAX_VALUE_BYTES],
+    }
+    number: family::SECRETS, 10;
+    reply: SystemKeyReply;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::Admin("use the keys of systems");
 }
 
 /// Commands, after their mount, that may be repeated: a second answer is as good as the first.

@@ -48,8 +48,9 @@ mod unsealer;
 pub use arguments::parse_seconds;
 pub use call::{
     AuthorityReply, CheckToken, GetNodeAuthority, GetSealKey, HostName, KeepSealKey, KeptSealKey,
-    Operation, ReadNodeSecret, ResealRows, ResealedRows, RevokeToken, RotateKeys, RotatedKeys,
-    SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, each_request,
+    KeyAction, Operation, ReadNodeSecret, ResealRows, ResealedRows, RevokeToken, RotateKeys,
+    RotatedKeys, SealKeyReply, SecretsCall, SecretsReply, SignNodeCertificate, SystemKeyReply,
+    UseSystemKey, each_request,
 };
 pub use service::{ROOT_TOKEN_FILE, part};
 

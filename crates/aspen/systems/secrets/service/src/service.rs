@@ -24,7 +24,8 @@ use crate::unsealer::{Known, Sealed, Unsealed, Unsealer};
 use crate::{
     AuthorityReply, CallArguments, CheckToken, Failure, GetNodeAuthority, GetSealKey, KeepSealKey,
     KeptSealKey, Operation, ReadNodeSecret, ResealRows, RevokeToken, RotateKeys, SealKeyReply,
-    SecretsCall, SecretsReply, SignNodeCertificate, audit, engines, revocation,
+    SecretsCall, SecretsReply, SignNodeCertificate, SystemKeyReply, UseSystemKey, audit, engines,
+    revocation,
 };
 
 /// Time between two attempts to write an audit log that has failed.
@@ -99,6 +100,7 @@ impl Service for SecretsService {
             .on(&self.0, read_for_node)
             .on(&self.0, sign_for_node)
             .on(&self.0, show_authority)
+            .on(&self.0, use_key)
             .on(&self.0, keep_seal_key)
             .on(&self.0, |own, _, request: RotateKeys| async move {
                 own.unsealer
@@ -203,6 +205,22 @@ async fn sign_for_node(
     let authority = NodeAuthority::of(&system.rows, secrets.now_ms()).await;
     let signed = authority.and_then(|authority| authority.sign(names, secrets.now_ms()));
     signed.map_err(|failure| unavailable(failure.text))
+}
+
+async fn use_key(
+    secrets: Arc<Secrets>,
+    caller: Caller,
+    request: UseSystemKey,
+) -> Result<SystemKeyReply, ApiError> {
+    if caller.origin != Origin::Process {
+        return Err(ApiError::new(
+            ErrorCode::Forbidden,
+            "only the node itself uses the keys of systems",
+        ));
+    }
+    let rows = &secrets.unsealed().await?.rows;
+    let used = crate::transit::use_system_key(rows, &request, secrets.now_ms()).await;
+    used.map(|bytes| SystemKeyReply { bytes }).map_err(|failure| unavailable(failure.text))
 }
 
 async fn show_authority(

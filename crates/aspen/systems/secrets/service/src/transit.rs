@@ -9,10 +9,12 @@ mod export;
 mod key;
 mod manage;
 mod sign;
+mod system_keys;
 mod tools;
 
 use aspen_api::service::BoxFuture;
 
+pub(crate) use self::system_keys::use_system_key;
 use crate::failure::{invalid, unknown_path, unsupported};
 use crate::listing::list;
 use crate::rows::Tables;

@@ -89,6 +89,24 @@ pub(super) struct Version {
 }
 
 impl Key {
+    /// A key with one version, which cannot leave the cluster.
+    pub(super) fn new(kind: KeyType, now_ms: u64) -> Result<Self, Failure> {
+        let mut key = Self {
+            kind,
+            is_derived: false,
+            is_convergent: false,
+            is_exportable: false,
+            is_backup_allowed: false,
+            is_deletion_allowed: false,
+            min_decryption: 1,
+            min_encryption: 0,
+            min_available: 0,
+            versions: BTreeMap::new(),
+        };
+        key.rotate(now_ms)?;
+        Ok(key)
+    }
+
     /// The number of the newest version.
     pub(super) fn latest(&self) -> u64 {
         self.versions.keys().next_back().copied().unwrap_or_default()

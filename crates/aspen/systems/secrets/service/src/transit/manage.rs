@@ -1,7 +1,5 @@
 //! Creates, shows and changes keys.
 
-use std::collections::BTreeMap;
-
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
@@ -63,20 +61,7 @@ pub(super) fn new(arguments: Arguments, is_derived: bool, now_ms: u64) -> Result
     if is_derived && kind == KeyType::EcdsaP256 {
         return Err(invalid("key derivation is not supported for keys of the type ecdsa-p256"));
     }
-    let mut key = Key {
-        kind,
-        is_derived,
-        is_convergent,
-        is_exportable: false,
-        is_backup_allowed: false,
-        is_deletion_allowed: false,
-        min_decryption: 1,
-        min_encryption: 0,
-        min_available: 0,
-        versions: BTreeMap::new(),
-    };
-    key.rotate(now_ms)?;
-    Ok(key)
+    Ok(Key { is_derived, is_convergent, ..Key::new(kind, now_ms)? })
 }
 
 pub(super) async fn show(rows: &Rows, name: &str) -> Result<Reply, Failure> {

@@ -58,7 +58,7 @@ fn input(item: Arguments) -> Result<Zeroizing<Vec<u8>>, Failure> {
     }
 }
 
-fn pair(seed: &KeyBytes) -> Result<Ed25519KeyPair, Failure> {
+pub(super) fn pair(seed: &KeyBytes) -> Result<Ed25519KeyPair, Failure> {
     let pair = Ed25519KeyPair::from_seed_unchecked(seed.expose());
     pair.map_err(|_| internal("a stored key is invalid"))
 }

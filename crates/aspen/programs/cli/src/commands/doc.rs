@@ -125,7 +125,7 @@ fn texts(heads: &[ChangeId]) -> Vec<String> {
     heads.iter().map(ToString::to_string).collect()
 }
 
-fn date(ms: u64) -> String {
+pub(super) fn date(ms: u64) -> String {
     humantime::format_rfc3339_seconds(net_clock::date(UnixMillis(ms))).to_string()
 }
 

@@ -17,12 +17,35 @@ use net_commands::input::confirm;
 use serde_json::json;
 
 use self::follow::Follow;
-pub(super) use self::options::parse_pool;
-use self::options::{CommandOptions, DataOptions, Settings, Timing, named};
+use self::options::{CommandOptions, DataOptions, Timing, named};
+pub(super) use self::options::{Settings, parse_pool, parse_variable};
 use self::rules::LimitArguments;
 use self::schedule::ScheduleArguments;
 use super::TokenSource;
 use crate::outcome::{Failure, Outcome, Text};
+
+#[derive(Debug, Args)]
+pub(crate) struct Launch {
+    /// Print the id of the job, and do not wait for it.
+    #[arg(long)]
+    detach: bool,
+    #[arg(from_global)]
+    json: bool,
+    #[arg(from_global)]
+    quiet: bool,
+}
+
+impl Launch {
+    /// Submits a job, and shows its output until it ends.
+    pub(super) async fn run(self, client: &Client, job: NewJob) -> Result<Outcome, Failure> {
+        let Self { detach, json, quiet } = self;
+        let admitted = aspen_worker::submit(client, job).await?;
+        match detach {
+            true => Ok(submitted(client, admitted).await),
+            false => Follow { client, id: admitted.id, is_quiet: quiet || json }.run(json).await,
+        }
+    }
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobCommand {
@@ -62,19 +85,14 @@ The exit code is that of the command. Ctrl-C cancels the job.
 A command runs again later, without a retry, after: echo 30s > $ASPEN_RUN_AGAIN; exit 0
 Commands need a worker: aspen-cli worker start --allow-shell")]
     Run {
-        /// Print the id of the job, and do not wait for it.
-        #[arg(long)]
-        detach: bool,
+        #[command(flatten)]
+        launch: Launch,
         #[command(flatten)]
         command: CommandOptions,
         #[command(flatten)]
         settings: Settings,
         #[command(flatten)]
         timing: Timing,
-        #[arg(from_global)]
-        json: bool,
-        #[arg(from_global)]
-        quiet: bool,
     },
     /// Submit a job at regular times, or once.
     Schedule(Box<ScheduleArguments>),
@@ -204,15 +222,9 @@ pub(super) async fn run(
                 false => Ok(submitted(client, admitted).await),
             }
         }
-        JobCommand::Run { detach, command, settings, timing, json, quiet } => {
+        JobCommand::Run { launch, command, settings, timing } => {
             let job = command.job(client, token, timing.is_late()).await?;
-            let admitted = aspen_worker::submit(client, timing.of(settings.of(job))).await?;
-            match detach {
-                true => Ok(submitted(client, admitted).await),
-                false => {
-                    Follow { client, id: admitted.id, is_quiet: quiet || json }.run(json).await
-                }
-            }
+            launch.run(client, timing.of(settings.of(job))).await
         }
         JobCommand::Schedule(arguments) => schedule::run(client, token, *arguments).await,
         JobCommand::Ls { filter, limit } => {

@@ -16,7 +16,7 @@ mod run;
 
 pub use glob::Glob;
 pub use parse::DEFAULT_NAME;
-pub use pipeline::{Cache, JobSpec, Pipeline, Triggers};
+pub use pipeline::{Cache, JobSpec, NixBuild, Pipeline, Triggers};
 pub use plan::Stop;
 pub use run::{
     Archive, CacheLevel, FileError, JobState, Run, RunJob, RunStatus, RunSummary, SavedCache,

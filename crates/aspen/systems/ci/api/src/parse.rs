@@ -12,7 +12,7 @@ use crate::limits::{
     MAX_PIPELINE_RETRIES, MAX_PIPELINE_TIMEOUT_SECONDS,
 };
 use crate::pipeline::order;
-use crate::{Cache, FileError, Glob, JobSpec, Pipeline, Triggers};
+use crate::{Cache, FileError, Glob, JobSpec, NixBuild, Pipeline, Triggers};
 
 /// The name of a pipeline whose file gives none.
 pub const DEFAULT_NAME: &str = "ci";
@@ -26,6 +26,7 @@ const JOB: &[&str] = &[
     "name",
     "script",
     "command",
+    "nix",
     "args",
     "env",
     "working_dir",
@@ -146,6 +147,7 @@ fn job(field: &Field<'_>) -> JobSpec {
         key_files: cache.get("key_files").list(key_file),
         is_shared: cache.get("shared").flag().unwrap_or(false),
     });
+    let nix = nix_build(field);
     JobSpec {
         script,
         args,
@@ -157,10 +159,32 @@ fn job(field: &Field<'_>) -> JobSpec {
         artifacts: field.get("artifacts").list(str::parse),
         secrets: field.get("secrets").list(secret),
         pool: field.get("pool").name(),
-        needs_network: field.get("network").flag().unwrap_or(false),
+        needs_network: field.get("network").flag().unwrap_or(nix.is_some()),
+        nix,
         cache,
         ..JobSpec::default()
     }
+}
+
+fn nix_build(job: &Field<'_>) -> Option<NixBuild> {
+    let nix = job.get("nix");
+    nix.is_object_of(&["cache", "build", "file", "upload"]).then_some(())?;
+    for other in ["script", "command", "args"].map(|name| job.get(name)) {
+        if other.is_present() {
+            other.report("a job with \"nix\" has no command of its own");
+        }
+    }
+    if job.get("network").flag() == Some(false) {
+        job.get("network").report("a job with \"nix\" needs the network to reach its cache");
+    }
+    let targets = nix.get("build").list(|text| Ok(text.to_owned()));
+    nix.get("build").limit_bytes(targets.iter());
+    Some(NixBuild {
+        cache: nix.get("cache").required().name().unwrap_or_default(),
+        file: nix.get("file").parsed(relative).map(str::to_owned),
+        targets,
+        should_upload: nix.get("upload").flag().unwrap_or(true),
+    })
 }
 
 fn key_file(text: &str) -> Result<String, &'static str> {
@@ -180,7 +204,7 @@ fn secret(text: &str) -> Result<String, &'static str> {
 /// The script and the arguments of a job.
 fn program(job: &Field<'_>) -> (String, Vec<String>) {
     let (script, command) = (job.get("script"), job.get("command"));
-    if script.is_present() == command.is_present() {
+    if script.is_present() == command.is_present() && !job.get("nix").is_present() {
         job.report("a job has either \"script\" or \"command\"");
     }
     let program =

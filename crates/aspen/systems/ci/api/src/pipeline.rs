@@ -50,6 +50,8 @@ pub struct JobSpec {
     pub script: String,
     /// The arguments of the script, or else the program and its arguments.
     pub args: Vec<String>,
+    /// A build with Nix, in place of a script or a program.
+    pub nix: Option<NixBuild>,
     /// Its own variables.
     pub env: BTreeMap<String, String>,
     /// The folder of the repository in which it starts.
@@ -93,6 +95,19 @@ pub struct Cache {
 
 fn any_matches(patterns: &[Glob], name: &RefName) -> bool {
     patterns.iter().any(|pattern| pattern.matches(name.as_str()))
+}
+
+/// A job that builds with Nix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NixBuild {
+    /// The Nix cache that it reads.
+    pub cache: String,
+    /// A file with derivations, in place of a flake.
+    pub file: Option<String>,
+    /// Outputs of flakes, or attributes of the file. Empty for Nix's default.
+    pub targets: Vec<String>,
+    /// Whether trusted runs of protected refs upload the results.
+    pub should_upload: bool,
 }
 
 impl Triggers {

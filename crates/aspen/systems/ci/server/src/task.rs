@@ -10,6 +10,7 @@ use aspen_forge_server::ApiResult;
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, SubmitJobs, Until};
 use aspen_jobs::shell::{Network, Pack, Packed, ShellJob, Unpack};
 use aspen_jobs::{Job, JobId, JobOptions, JobStatus, JobType, NewJob, Policy, Start};
+use aspen_nix::{BUILD_SCRIPT, GetNixEndpoint, NixEndpoint, build_args};
 
 use crate::driver::Driver;
 use crate::rows::{Log, RunRows};
@@ -114,7 +115,14 @@ impl Driver {
         if let Some(id) = &rows.internals.tasks[index].id {
             return Ok(Some(id.clone()));
         }
-        let submit = SubmitJobs { jobs: vec![self.new_job(rows, index).await?] };
+        let nix = match self.nix_endpoint(index).await {
+            Err(error) if !error.code.is_retryable() => {
+                set(&mut rows.run.jobs[index], JobState::Failed, Some(error.message));
+                return Ok(None);
+            }
+            endpoint => endpoint?,
+        };
+        let submit = SubmitJobs { jobs: vec![self.new_job(rows, index, nix).await?] };
         let (own, is_stopping) = (&mut rows.run.jobs[index], rows.internals.stop.is_some());
         match self.node.site.others.ask(&submit).await {
             Ok(mut submitted) => {
@@ -141,7 +149,18 @@ impl Driver {
         Ok(None)
     }
 
-    async fn new_job(&self, rows: &RunRows, index: usize) -> ApiResult<NewJob> {
+    /// The cache of a job that builds with Nix.
+    async fn nix_endpoint(&self, index: usize) -> ApiResult<Option<NixEndpoint>> {
+        let Some(build) = &self.pipeline.jobs[index].nix else { return Ok(None) };
+        self.node.site.others.ask(&GetNixEndpoint { cache: build.cache.clone() }).await.map(Some)
+    }
+
+    async fn new_job(
+        &self,
+        rows: &RunRows,
+        index: usize,
+        nix: Option<NixEndpoint>,
+    ) -> ApiResult<NewJob> {
         let (spec, run) = (&self.pipeline.jobs[index], &rows.run.summary);
         let pool = spec.pool.as_ref().and_then(|pool| format!("{SHELL_JOBS}:{pool}").parse().ok());
         let policy = Policy {
@@ -156,8 +175,16 @@ impl Driver {
         ];
         // The name of a repository may be too long for a tag.
         let tags = tags.iter().filter_map(|tag| tag.parse().ok()).collect();
+        let (mut shell, mut script) = (self.shell_job(rows, spec).await?, spec.script.as_str());
+        if let Some((build, endpoint)) = spec.nix.as_ref().zip(nix) {
+            // A run that overrides this still lacks the secret with the cache's token.
+            let should_upload = build.should_upload && run.is_trusted && run.is_protected;
+            shell.env = endpoint.variables(should_upload).into_iter().chain(shell.env).collect();
+            (script, shell.args) =
+                (BUILD_SCRIPT, build_args(build.file.as_deref(), &build.targets));
+        }
         Ok(NewJob {
-            file: spec.script.clone().into(),
+            file: script.to_owned().into(),
             options: JobOptions { policy, tags, ..JobOptions::default() },
             // An earlier leader may have submitted the job, and only a submit finds it.
             start: Start::After {
@@ -165,10 +192,7 @@ impl Driver {
             },
             team: Some(aspen_jobs::Team::Named { name: crate::blobs::team_of(&run.repo) }),
             idempotency_key: Some(format!("ci/{}/{}/{index}", rows.id.repo, rows.id.number)),
-            ..NewJob::new(
-                pool.unwrap_or_else(JobType::shell),
-                self.shell_job(rows, spec).await?.to_data(),
-            )
+            ..NewJob::new(pool.unwrap_or_else(JobType::shell), shell.to_data())
         })
     }
 

@@ -40,7 +40,7 @@ pub(crate) fn parse_pool(text: &str) -> Result<JobType, String> {
     job_type.ok_or_else(|| "expected a name of letters, digits and the characters . _ -".to_owned())
 }
 
-fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
+pub(crate) fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) =
         text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
@@ -225,7 +225,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The job with these settings.
-    pub(super) fn of(self, job: NewJob) -> NewJob {
+    pub(crate) fn of(self, job: NewJob) -> NewJob {
         let policy = Policy {
             retries: self.retries,
             timeout_ms: self.time_limit.map(millis),

@@ -42,6 +42,17 @@ fn every_error_is_reported_with_its_place() {
 }
 
 #[test]
+fn a_nix_build_has_a_cache_the_network_and_no_command() {
+    let found =
+        errors(&with_job(&json!({ "name": "a", "nix": {}, "script": "x", "network": false })));
+    let places: Vec<_> = found.iter().map(|error| error.split(": ").next().unwrap()).collect();
+    assert_eq!(
+        places,
+        ["script", "network", "nix.cache"].map(|at| format!("stages[0].jobs[0].{at}"))
+    );
+}
+
+#[test]
 fn a_file_that_is_no_pipeline_says_so() {
     let error = |file: &[u8]| Pipeline::parse(file).unwrap_err()[0].to_string();
     assert!(error(b"{\n\"a\" 1}").contains("line 2"));

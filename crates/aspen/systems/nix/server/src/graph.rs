@@ -1,0 +1,129 @@
+//! The paths of a cache at one revision, and the choice of the paths that stay.
+//!
+//! Invariant: all dependencies of a kept path are kept.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use aspen_api::{ApiError, ErrorCode, Revision};
+use aspen_nix::{NixSettings, PathHash};
+use aspen_table::AnyStore;
+
+use crate::rows::{PATHS, USES};
+
+/// A path.
+pub(crate) struct Node {
+    pub(crate) hash: PathHash,
+    pub(crate) bytes: u64,
+    /// Places in the graph.
+    pub(crate) dependencies: Box<[usize]>,
+    /// The revision that wrote its row of uses.
+    pub(crate) revision: Revision,
+    pub(crate) is_pinned: bool,
+    pub(crate) is_kept: bool,
+    number: u64,
+    used_at_ms: u64,
+}
+
+/// At first no path is kept.
+pub(crate) struct Graph {
+    pub(crate) nodes: Vec<Node>,
+}
+
+impl Graph {
+    /// Fails if a row is damaged, since that path may need any other.
+    pub(crate) async fn read(
+        store: &AnyStore,
+        cache: &str,
+        at: Option<Revision>,
+    ) -> Result<Self, ApiError> {
+        let (cache, mut nodes) = (cache.to_owned(), Vec::new());
+        let mut uses = USES.scan().under(&cache).at(at);
+        while let Some(page) = uses.next_page(store).await? {
+            nodes.extend(page.complete()?.into_iter().map(|row| Node {
+                hash: row.key.1,
+                bytes: 0,
+                dependencies: Box::default(),
+                revision: row.revision,
+                is_pinned: row.value.is_pinned,
+                is_kept: false,
+                number: 0,
+                used_at_ms: row.value.used_at_ms,
+            }));
+        }
+        let places: HashMap<_, usize> = nodes.iter().map(|node| node.hash).zip(0..).collect();
+        let place = |hash: PathHash| {
+            let text = || format!("the Nix cache {cache} is damaged: it lacks a row of {hash}");
+            places
+                .get(&hash)
+                .copied()
+                .ok_or_else(|| ApiError::new(ErrorCode::InternalError, text()))
+        };
+        let mut paths = PATHS.scan().under(&cache).at(at);
+        while let Some(page) = paths.next_page(store).await? {
+            for row in page.complete()? {
+                let (node, info) = (&mut nodes[place(row.key.1)?], row.value.info);
+                (node.number, node.bytes) = (row.value.number, info.nar_bytes);
+                node.dependencies =
+                    info.dependencies().map(|path| place(path.hash)).collect::<Result<_, _>>()?;
+            }
+        }
+        Ok(Self { nodes })
+    }
+
+    /// Keeps a path and all that it needs. Returns the paths that were not kept before.
+    pub(crate) fn keep(&mut self, root: usize) -> Vec<usize> {
+        let (mut added, mut open) = (Vec::new(), vec![root]);
+        while let Some(place) = open.pop() {
+            if !std::mem::replace(&mut self.nodes[place].is_kept, true) {
+                added.push(place);
+                open.extend(&self.nodes[place].dependencies);
+            }
+        }
+        added
+    }
+
+    /// Keeps pinned and recent paths, and then the most recently used paths until a limit is reached.
+    pub(crate) fn keep_within(&mut self, settings: &NixSettings, now_ms: u64) {
+        let mut order: Vec<_> = (0..self.nodes.len()).collect();
+        order.sort_by_key(|place| {
+            let node = &self.nodes[*place];
+            Reverse((node.is_pinned, node.used_at_ms, node.number))
+        });
+        let exceeds = |value: u64, limit: u64| limit != 0 && value > limit;
+        let mut bytes = 0;
+        for place in order {
+            let age_ms = now_ms.saturating_sub(self.nodes[place].used_at_ms);
+            let must_stay = self.nodes[place].is_pinned || age_ms < settings.min_age_ms;
+            let added = self.keep(place);
+            bytes += self.bytes_of(&added);
+            if !must_stay
+                && (exceeds(age_ms, settings.max_age_ms) || exceeds(bytes, settings.max_bytes))
+            {
+                added.into_iter().for_each(|place| self.nodes[place].is_kept = false);
+                return;
+            }
+        }
+    }
+
+    /// Keeps all but one path and the paths that need it.
+    pub(crate) fn keep_all_but(&mut self, hash: PathHash) {
+        for place in self.garbage().into_iter().rev() {
+            let node = &self.nodes[place];
+            let is_whole = node.dependencies.iter().all(|other| self.nodes[*other].is_kept);
+            self.nodes[place].is_kept = is_whole && node.hash != hash;
+        }
+    }
+
+    /// The paths that are not kept, each before its dependencies.
+    pub(crate) fn garbage(&self) -> Vec<usize> {
+        let mut places: Vec<_> =
+            (0..self.nodes.len()).filter(|at| !self.nodes[*at].is_kept).collect();
+        places.sort_by_key(|place| Reverse(self.nodes[*place].number));
+        places
+    }
+
+    pub(crate) fn bytes_of(&self, places: &[usize]) -> u64 {
+        places.iter().map(|place| self.nodes[*place].bytes).sum()
+    }
+}

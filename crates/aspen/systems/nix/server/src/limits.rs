@@ -1,0 +1,26 @@
+//! Limits of Nix caches in a member.
+
+use std::time::Duration;
+
+/// Paths of one cache. A collection needs about 200 bytes of memory for each.
+pub const MAX_NIX_PATHS: u64 = 500_000;
+/// References of all paths of one cache. A collection needs 8 bytes of memory for each.
+pub const MAX_NIX_CACHE_REFERENCES: u64 = 10_000_000;
+/// Paths that one transaction marks or removes. Each has two rows.
+pub const NIX_BATCH_PATHS: usize = 400;
+/// The window of a compressed upload, in MiB: enough for `xz -7` and `zstd -19`.
+pub const MAX_NIX_WINDOW_MIB: u32 = 16;
+/// Memory of all uploads, in MiB. A compressed upload reserves 40 MiB, and another upload 8 MiB.
+pub const NIX_UPLOADS_MIB: u32 = 640;
+/// Memory of all downloads with a token, in MiB. Each reserves up to 8 MiB.
+pub const NIX_DOWNLOADS_MIB: u32 = 256;
+/// The same for downloads without a token.
+pub const NIX_PUBLIC_DOWNLOADS_MIB: u32 = 128;
+/// Time for which an uploaded archive waits for its narinfo, in milliseconds.
+pub const NIX_UPLOAD_LIFE_MS: u64 = 3_600_000;
+/// Time for the leader's answer to a lookup. Nix then gets a 503, and retries.
+pub const NIX_LOOKUP_PATIENCE: Duration = Duration::from_secs(5);
+/// Uses of one cache's paths that a member has yet to write, 20 bytes each. It drops further uses.
+pub const MAX_NIX_PENDING_USES: usize = 4_096;
+/// Time between two collections of all caches.
+pub const NIX_COLLECTION_INTERVAL: Duration = Duration::from_secs(15 * 60);

@@ -1,0 +1,155 @@
+//! Adds, lists and pins paths.
+//!
+//! Invariants: only a narinfo that matches an archive of the same cache is signed; a path never gets other
+//! contents.
+
+use std::sync::Arc;
+
+use aspen_api::cluster::Done;
+use aspen_api::service::Caller;
+use aspen_api::{ApiError, ErrorCode};
+use aspen_nix::limits::MAX_NIX_PAGE_PATHS;
+use aspen_nix::{AddNixPath, ListNixPaths, NarInfo, NixPath, NixPaths, PinNixPath, StorePath};
+use aspen_table::Txn;
+
+use crate::limits::{MAX_NIX_CACHE_REFERENCES, MAX_NIX_PATHS, NIX_BATCH_PATHS};
+use crate::rows::{self, CACHES, CacheRow, PATHS, PathRow, UPLOADS, USES, UseRow};
+use crate::{Caches, conflict};
+
+pub(crate) async fn add(
+    caches: Arc<Caches>,
+    _: Caller,
+    request: AddNixPath,
+) -> Result<Done, ApiError> {
+    let (info, url) = NarInfo::parse(&request.narinfo)?;
+    let _turn = caches.turn(&request.cache).await;
+    caches.site.transactor().run(|txn| caches.add(txn, &request.cache, info.clone(), url)).await?;
+    Ok(Done {})
+}
+
+impl Caches {
+    pub(crate) async fn add(
+        &self,
+        txn: Txn,
+        name: &str,
+        info: NarInfo,
+        url: &str,
+    ) -> Result<(), ApiError> {
+        let (key, upload) = ((name.to_owned(), info.path.hash), (name.to_owned(), url.to_owned()));
+        txn.load(vec![CACHES.key(&key.0)?, PATHS.key(&key)?, UPLOADS.key(&upload)?]).await?;
+        let mut cache = rows::cache(&txn, name).await?;
+        let absent =
+            || conflict(format!("the cache has no upload {url:?}; upload the archive first"));
+        let upload = txn.get(&UPLOADS, &upload).await?.ok_or_else(absent)?;
+        let info = info.verified(&upload.facts)?;
+        if let Some(old) = txn.get(&PATHS, &key).await? {
+            if old.info.fingerprint() == info.fingerprint() {
+                return self.require(txn, name, &[&info.path]).await;
+            }
+            return Err(conflict(format!(
+                "the cache has {} with other contents, and keeps them. To replace them, first run: aspen-cli nix path rm {name} {}",
+                info.path, key.1
+            )));
+        }
+        self.require_dependencies(&txn, name, &info).await?;
+        let row = PathRow {
+            data: upload.data,
+            number: count(&mut cache, &info)?,
+            key: cache.key,
+            signatures: vec![self.sign(&cache, &info).await?],
+            uploaded_by: rows::own_team(),
+            uploaded_at_ms: self.now_ms(),
+            info,
+        };
+        txn.set(&CACHES, &key.0, &cache);
+        txn.set(&PATHS, &key, &row);
+        txn.set(
+            &USES,
+            &key,
+            &UseRow { path: row.info.path, used_at_ms: row.uploaded_at_ms, is_pinned: false },
+        );
+        Ok(())
+    }
+
+    /// Dependencies that do not fit into `txn` get transactions of their own. That is safe because `txn` has
+    /// read the cache's row, which a collection writes when it begins and when it removes a path.
+    async fn require_dependencies(
+        &self,
+        txn: &Txn,
+        cache: &str,
+        info: &NarInfo,
+    ) -> Result<(), ApiError> {
+        let all: Vec<_> = info.dependencies().collect();
+        let (first, rest) = all.split_at(all.len().min(NIX_BATCH_PATHS));
+        for batch in rest.chunks(NIX_BATCH_PATHS) {
+            self.site.transactor().run(|txn| self.require(txn, cache, batch)).await?;
+        }
+        self.require(txn.clone(), cache, first).await
+    }
+
+    /// Marks paths as used, and fails if one is absent.
+    async fn require(&self, txn: Txn, cache: &str, paths: &[&StorePath]) -> Result<(), ApiError> {
+        let hashes: Vec<_> = paths.iter().map(|path| path.hash).collect();
+        let found = self.mark_used(txn, cache, &hashes).await?;
+        match paths.iter().zip(found).find(|(path, found)| found.as_ref() != Some(**path)) {
+            None => Ok(()),
+            Some((path, _)) => Err(conflict(format!(
+                "the cache lacks the dependency {path}. Nix may remember a path that was removed: run `nix copy` with --refresh"
+            ))),
+        }
+    }
+}
+
+/// Counts a new path, and returns its number.
+fn count(cache: &mut CacheRow, info: &NarInfo) -> Result<u64, ApiError> {
+    cache.about.paths += 1;
+    cache.about.bytes += info.nar_bytes;
+    cache.references += info.dependencies().count() as u64;
+    cache.next_number += 1;
+    if cache.about.paths > MAX_NIX_PATHS || cache.references > MAX_NIX_CACHE_REFERENCES {
+        let text = format!(
+            "a cache has at most {MAX_NIX_PATHS} paths with {MAX_NIX_CACHE_REFERENCES} references. Lower its --max-age or --max-size"
+        );
+        return Err(ApiError::new(ErrorCode::TooLarge, text));
+    }
+    Ok(cache.next_number - 1)
+}
+
+pub(crate) async fn list(
+    caches: Arc<Caches>,
+    _: Caller,
+    request: ListNixPaths,
+) -> Result<NixPaths, ApiError> {
+    let (name, store) = (&request.cache, &caches.site.store);
+    caches.read(name).await?;
+    let after = request.after.map(|hash| (name.clone(), hash));
+    let scan = PATHS.scan().under(name).continuing(after.as_ref()).limit(MAX_NIX_PAGE_PATHS);
+    let page = scan.page(store).await?;
+    let keys: Vec<_> = page.rows.iter().map(|row| row.key.clone()).collect();
+    let uses = USES.get_many(store, &keys, Some(page.revision)).await?;
+    let (next, damaged_count) = (page.next.as_ref().map(|key| key.1), page.damaged.len() as u32);
+    let paths = page.values().zip(uses).map(|(row, used)| NixPath {
+        path: row.info.path,
+        bytes: row.info.nar_bytes,
+        uploaded_by: row.uploaded_by,
+        uploaded_at_ms: row.uploaded_at_ms,
+        used_at_ms: used.as_ref().map_or(row.uploaded_at_ms, |used| used.value.used_at_ms),
+        is_pinned: used.is_some_and(|used| used.value.is_pinned),
+    });
+    Ok(NixPaths { paths: paths.collect(), next, damaged_count })
+}
+
+pub(crate) async fn pin(
+    caches: Arc<Caches>,
+    caller: Caller,
+    request: PinNixPath,
+) -> Result<Done, ApiError> {
+    let (key, is_pinned) = (&(request.cache, request.hash), request.is_pinned);
+    caches.read(&key.0).await?;
+    let update = caches.site.update(caller.request_id, |txn| async move {
+        let row = txn.get(&USES, key).await?.ok_or_else(|| rows::no_path(key))?;
+        txn.set(&USES, key, &UseRow { is_pinned, ..row });
+        Ok(Done {})
+    });
+    update.await
+}

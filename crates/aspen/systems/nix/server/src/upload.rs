@@ -1,0 +1,107 @@
+//! Stores an uploaded archive, until its narinfo arrives at any member.
+//!
+//! Invariant: the name of an upload is the hash of its bytes, so one uploader cannot replace another's archive.
+
+use std::io;
+
+use aspen_api::kv::Lifetime;
+use aspen_api::team::{self, TeamName};
+use aspen_api::{ApiError, ErrorCode, invalid};
+use aspen_blobs::RowBlobs;
+use aspen_nix::Sha256;
+use aspen_transfers::{Incoming, Reservation};
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use net_blobs::KeepOptions;
+use ring::digest::{Context, SHA256};
+use tokio::sync::mpsc::Sender;
+
+use crate::http::Call;
+use crate::limits::NIX_UPLOAD_LIFE_MS;
+use crate::rows::{BLOBS, CacheRow, UPLOADS, UploadRow};
+use crate::unavailable;
+use crate::unpack::{Compression, Unpacker};
+
+fn parse_url(url: &str) -> Result<(Sha256, Compression), ApiError> {
+    let (hash, compression) = match url.strip_prefix("nar/").and_then(|name| name.split_once('.')) {
+        Some((hash, "nar")) => (hash, Compression::None),
+        Some((hash, "nar.xz")) => (hash, Compression::Xz),
+        Some((hash, "nar.zst")) => (hash, Compression::Zstd),
+        _ => {
+            return Err(invalid(
+                "unknown compression: end the cache's URL with ?compression=zstd, xz or none",
+            ));
+        }
+    };
+    Ok((hash.parse()?, compression))
+}
+
+impl Call {
+    pub(crate) async fn upload(
+        &self,
+        cache: &CacheRow,
+        team: Option<&str>,
+        body: Body,
+    ) -> Result<(), ApiError> {
+        let (site, max_bytes) = (&self.caches.site, cache.about.settings.max_path_bytes);
+        let (hash, compression) = parse_url(&self.url)?;
+        let reservation = self.transfer(&self.caches.uploads).reserve(compression.memory_mib());
+        let mut reservation = reservation.await.map_err(unavailable)?;
+        let (sender, incoming) = Incoming::channel();
+        let (archive, verdict) = Unpacker::new(incoming, compression, max_bytes);
+        let (blobs, options) = (RowBlobs::of_site(site).for_team(team), KeepOptions::named(BLOBS));
+        let passed = async {
+            let passed = pass(body, &sender, &mut reservation, hash, max_bytes).await;
+            if passed.is_err() {
+                let _ = sender.send(Err(io::Error::other("the upload has failed"))).await;
+            }
+            drop(sender);
+            passed
+        };
+        let (passed, stored) = tokio::join!(passed, blobs.put(archive, &options));
+        passed?;
+        let facts = verdict.get().cloned().transpose()?;
+        let (stored, hold) = stored?;
+        let facts = facts.ok_or_else(|| invalid("cannot unpack the archive"))?;
+        let (key, row) =
+            ((self.cache.clone(), self.url.clone()), UploadRow { facts, data: stored.data });
+        let txn = site.transactor().begin();
+        txn.set_with_lifetime(&UPLOADS, &key, &row, Lifetime::Ttl { ttl_ms: NIX_UPLOAD_LIFE_MS });
+        // It compares no row, so it has no conflict.
+        team::scope(team.map(TeamName::new), Box::pin(txn.commit())).await?;
+        hold.end().await;
+        Ok(())
+    }
+}
+
+/// Passes a body to the thread that unpacks it, and checks its hash.
+async fn pass(
+    body: Body,
+    sender: &Sender<io::Result<Bytes>>,
+    reservation: &mut Reservation,
+    expected: Sha256,
+    max_bytes: u64,
+) -> Result<(), ApiError> {
+    let (mut body, mut hash) = (body.into_data_stream(), Context::new(&SHA256));
+    // Compression enlarges random bytes a little.
+    let mut left = max_bytes + max_bytes / 64 + 1_024;
+    while let Some(piece) = reservation.wait(body.next()).await.map_err(unavailable)? {
+        let piece = piece.map_err(|error| invalid(format!("cannot read the upload: {error}")))?;
+        let large =
+            || ApiError::new(ErrorCode::TooLarge, "the upload exceeds the cache's --max-path-size");
+        left = left.checked_sub(piece.len() as u64).ok_or_else(large)?;
+        reservation.moved(piece.len());
+        hash.update(&piece);
+        if sender.send(Ok(piece)).await.is_err() {
+            // The thread has failed, and tells why itself.
+            return Ok(());
+        }
+    }
+    match Sha256::from(hash) {
+        found if found == expected => Ok(()),
+        found => {
+            Err(invalid(format!("the upload has the hash {found}, and its name says {expected}")))
+        }
+    }
+}

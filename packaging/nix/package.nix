@@ -1,0 +1,26 @@
+# The programs, and the service unit of the Debian package.
+{ lib, rustPlatform, coreutils }:
+
+rustPlatform.buildRustPackage {
+  pname = "aspen";
+  inherit ((lib.importTOML ../../Cargo.toml).workspace.package) version;
+  src = lib.cleanSource ../..;
+  cargoLock.lockFile = ../../Cargo.lock;
+  buildFeatures = [ "wasm" ];
+  cargoBuildFlags = map (name: "--bin=${name}") [ "aspen-node" "aspen-cli" "aspen-fuse" "net-mesh" ];
+  # The tests install programs and create namespaces.
+  doCheck = false;
+
+  postInstall = ''
+    install -Dm644 -t $out/lib/systemd/system packaging/files/aspen.service
+    substituteInPlace $out/lib/systemd/system/aspen.service \
+      --replace-fail /usr/bin/ $out/bin/ --replace-fail /bin/kill ${coreutils}/bin/kill
+  '';
+
+  meta = {
+    description = "Strongly consistent cluster on an encrypted mesh";
+    license = [ lib.licenses.mit lib.licenses.asl20 ];
+    mainProgram = "aspen-cli";
+    platforms = lib.platforms.linux;
+  };
+}

@@ -68,6 +68,10 @@ pub mod family {
     pub const DOCUMENT: u16 = 770;
     /// Sharing with other clusters.
     pub const FEDERATION: u16 = 780;
+    /// Binary caches for Nix.
+    pub const NIX: u16 = 790;
+    /// Volumes, and keys as files.
+    pub const VOLUME: u16 = 800;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -104,6 +108,8 @@ pub mod family {
             BACKUP => "the backup service",
             DOCUMENT => "the document service",
             FEDERATION => "the federation service",
+            NIX => "the Nix cache",
+            VOLUME => "the volume service",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

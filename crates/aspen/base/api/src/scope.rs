@@ -55,6 +55,10 @@ numbers! {
         Consume = 12 as "consume",
         /// Documents.
         Documents = 13 as "doc",
+        /// Binary caches for Nix. A prefix is a whole name, or empty for all caches.
+        NixCaches = 14 as "nix",
+        /// Volumes. A prefix is a whole name, or ends with `/`.
+        Volumes = 15 as "volume",
     }
 
     /// What a caller may do with a named thing. Each role includes the roles before it.
@@ -139,6 +143,9 @@ impl Scope {
             | Self::Serve
             | Self::Call => Rules { is_lower_case: true, ..Rules::ONE_ROLE },
             Self::Documents => Rules::USUAL,
+            Self::NixCaches | Self::Volumes => {
+                Rules { names: Names::Paths, is_lower_case: true, ..Rules::USUAL }
+            }
             Self::Jobs => Rules { names: Names::JobTypes, ..Rules::ONE_ROLE },
             Self::Workers => Rules { names: Names::WorkerTypes, ..Rules::ONE_ROLE },
             Self::Commands => Rules { names: Names::None, ..Rules::ONE_ROLE },

@@ -87,6 +87,7 @@ impl Grant {
             Over::Key(key) | Over::Name(key) => self.key(action, key)?,
             Over::Range(range) => self.range(action, range)?,
             Over::Blobs if self.capabilities.iter().any(needs_blobs) => {}
+            Over::Blobs if self.named.iter().any(|own| has_volume_role(own, action)) => {}
             Over::Blobs => self.some(action)?,
             Over::Named(scope, name) if self.allows(action.role(), scope, name) => {}
             Over::Named(scope, name) => return Err(denied(action, scope, name)),
@@ -129,6 +130,11 @@ impl Grant {
 /// Whether a capability is about daemons or jobs, whose programs and large values are blobs.
 fn needs_blobs(capability: &Capability) -> bool {
     capability.is_in(&[Scope::Daemons, Scope::Jobs, Scope::Workers, Scope::Commands])
+}
+
+/// Whether a right allows an action in some volume, whose files are blobs.
+fn has_volume_role(right: &NamedRight, action: Action) -> bool {
+    right.scope == Scope::Volumes && right.role >= action.role()
 }
 
 /// Says what a caller may not do with a named thing.

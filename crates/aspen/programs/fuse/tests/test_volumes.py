@@ -4,6 +4,7 @@ import errno
 import fcntl
 import mmap
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -129,6 +130,59 @@ class TwoMounts(VolumeCase):
             self.await_blocked(waiter)
         self.one.kill()
         self.assertEqual([waiter.stdout.readline() for waiter in waiters], ["locked\n"] * 2)
+
+    def pair(self, text):
+        """One file, open in both mounts."""
+        (self.one / "a").write_text(text)
+        return [self.enterContext(open(mount / "a", "r+b", 0)) for mount in (self.one, self.two)]
+
+    def test_a_lock_shows_the_size_that_a_failed_attempt_has_heard(self):
+        ours, theirs = self.pair("0")
+        fcntl.flock(ours, TRY)
+        ours.write(b"01")
+        os.fsync(ours)
+        self.fails("EAGAIN", fcntl.flock, theirs, TRY)
+        open(self.two / "a").close()
+        fcntl.flock(ours, fcntl.LOCK_UN)
+        fcntl.flock(theirs, TRY)
+        self.assertEqual(theirs.seek(0, os.SEEK_END), 2)
+
+    def test_an_own_write_hides_no_other(self):
+        ours, theirs = self.pair("1")
+        for file, offset in (theirs, 2), (ours, 1):
+            os.pwrite(file.fileno(), b"x", offset)
+            os.pread(file.fileno(), 9, 0)
+        race(lambda: os.fsync(ours), lambda: os.fsync(theirs))
+        eventually(lambda: {os.pread(file.fileno(), 9, 0) for file in (ours, theirs)} == {b"1xx"})
+
+    def test_a_reader_of_appends_sees_each_byte_and_no_zero(self):
+        reader, seen = self.pair("")[0], bytearray()
+        for mount in self.one, self.two:
+            self.spawn("bash", "-c", f"for n in {{1..100}}; do printf xx; done >> {mount}/a")
+        eventually(lambda: [seen.extend(reader.read(999)) for _ in range(50)] and len(seen) >= 400)
+        self.assertEqual(seen, b"x" * 400)
+
+    def test_changes_follow_a_folder_that_was_replaced(self):
+        for number, change in enumerate([os.unlink, lambda it: os.truncate(it, 0), lambda it: it.rename(f"{it}2")]):
+            self.sh(self.one, "rm -rf d; mkdir d new; echo old > d/f; echo new > new/f")
+            with open(self.two / "d/f"):
+                (self.one / "d").rename(self.one / f"{number}")
+                (self.one / "new").rename(self.one / "d")
+                change(self.two / "d/f")
+            self.assertEqual((self.one / f"{number}/f").read_text(), "old\n")
+
+    def test_a_mount_that_has_lost_a_lock_changes_nothing(self):
+        ours, theirs = self.pair("")
+        fcntl.flock(ours, TRY)
+        os.kill(self.one.pid, signal.SIGSTOP)
+        fcntl.flock(theirs, fcntl.LOCK_EX)
+        (self.two / "journal").touch()
+        os.kill(self.one.pid, signal.SIGCONT)
+        self.fails("EIO", (self.one / "journal").unlink)
+        eventually(lambda: "lost its locks" in self.one.log.read_text())
+        self.fails("EIO", (self.one / "journal").unlink)
+        self.fails("EIO", ours.close)
+        eventually(lambda: attempt(lambda: (self.one / "b").write_text("again")))
 
     def test_read_after_unlink(self):
         for remover in self.two, self.one:

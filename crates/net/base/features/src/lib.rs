@@ -33,4 +33,5 @@ use smallvec as _;
 use subtle as _;
 use tracing_core as _;
 use typenum as _;
+use zerocopy as _;
 use zeroize as _;

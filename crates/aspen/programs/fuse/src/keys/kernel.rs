@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aspen_volumes_mount::interruptible;
+use aspen_volumes_mount::{abandonable, interruptible};
 use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, OpenResponse,
     ReadResponse, RequestContext as Call, Result, SetAttr, WriteData,
@@ -122,7 +122,7 @@ impl AsyncFilesystem for MountedKeys {
         _: Owner,
     ) -> Result<EntryResponse> {
         let path = self.0.child(parent, name, true)?;
-        interruptible(call, self.0.make_folder(path, mode.bits().into())).await.map(found)
+        abandonable(call, self.0.make_folder(path, mode.bits().into())).await.map(found)
     }
 
     async fn symlink(
@@ -134,7 +134,7 @@ impl AsyncFilesystem for MountedKeys {
         _: Owner,
     ) -> Result<EntryResponse> {
         let path = self.0.child(parent, name, false)?;
-        interruptible(call, self.0.make_link(path, target.as_os_str().as_bytes())).await.map(found)
+        abandonable(call, self.0.make_link(path, target.as_os_str().as_bytes())).await.map(found)
     }
 
     async fn create(
@@ -155,11 +155,11 @@ impl AsyncFilesystem for MountedKeys {
     }
 
     async fn unlink(&self, call: &Call, parent: INodeNo, name: &OsStr) -> Result<()> {
-        interruptible(call, self.0.remove(self.0.child(parent, name, false)?)).await
+        abandonable(call, self.0.remove(self.0.child(parent, name, false)?)).await
     }
 
     async fn rmdir(&self, call: &Call, parent: INodeNo, name: &OsStr) -> Result<()> {
-        interruptible(call, self.0.remove(self.0.child(parent, name, true)?)).await
+        abandonable(call, self.0.remove(self.0.child(parent, name, true)?)).await
     }
 
     async fn rename(
@@ -233,15 +233,13 @@ impl AsyncFilesystem for MountedKeys {
         let offset = (!bits(flags).contains(OFlags::APPEND)).then_some(offset);
         self.0.edit(ino, |content, room| content.write(offset, &data, room))?;
         if bits(flags).intersects(OFlags::SYNC) {
-            // After EINTR, the program would append the same bytes again.
-            let synced = interruptible(call, self.0.sync(ino)).await;
-            synced.map_err(|it| if it == Errno::EINTR { Errno::EIO } else { it })?;
+            abandonable(call, self.0.sync(ino)).await?;
         }
         Ok(data.len() as u32)
     }
 
     async fn flush(&self, call: &Call, _: INodeNo, handle: FileHandle, _: LockOwner) -> Result<()> {
-        interruptible(call, self.0.flush(handle)).await
+        abandonable(call, self.0.flush(handle)).await
     }
 
     async fn fsync(&self, call: &Call, ino: INodeNo, _: FileHandle, _: bool) -> Result<()> {

@@ -1,0 +1,101 @@
+//! Volumes in a member. The leader carries out each change of a tree in one transaction.
+//!
+//! Invariants: each entry names an inode; each folder but the root has one entry, and is below the root; an inode
+//! without entries is listed as an orphan; each change of a folder's entries or a file's chunks also writes its
+//! inode, so reading the inode guards a scan of them.
+
+mod compaction;
+mod contents;
+pub mod limits;
+mod mounts;
+mod reads;
+mod reaper;
+mod rows;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod tree;
+mod turns;
+mod volumes;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+
+use aspen_api::kv::Consistency;
+use aspen_api::service::{Family, Routes, Service, Tier};
+use aspen_api::{ApiError, ErrorCode, LogTime, family};
+use aspen_part::{InvalidSetting, Part, Site};
+use aspen_table::Transactor;
+use tokio::sync::Semaphore;
+
+/// The leader reads within its lease. A round to the followers would double the time of each `open`.
+const READS: Consistency = Consistency::Lease;
+
+struct Volumes {
+    site: Site,
+    turns: turns::Turns,
+    compactions: Semaphore,
+    /// Begins at a random number, so that no leader and no restored cluster repeats a number.
+    next_inode: AtomicU64,
+    /// Since when this node leads without an outage. Mounts could renew their sessions since then.
+    serving_since: Mutex<Option<LogTime>>,
+}
+
+impl Volumes {
+    fn new(site: Site) -> Arc<Self> {
+        Arc::new(Self {
+            site,
+            turns: turns::Turns::default(),
+            compactions: Semaphore::new(limits::MAX_COMPACTIONS),
+            next_inode: AtomicU64::new((aspen_volumes::random() >> 12) + 2),
+            serving_since: Mutex::default(),
+        })
+    }
+
+    fn transactor(&self) -> Transactor {
+        self.site.transactor().consistency(READS)
+    }
+}
+
+impl Service for Volumes {
+    fn family(&self) -> Family {
+        Family { number: family::VOLUME, name: "volumes", tier: Tier::Native }
+    }
+
+    fn routes(self: Arc<Self>) -> Routes {
+        Routes::default()
+            .on(&self, volumes::create)
+            .on(&self, volumes::set_quota)
+            .on(&self, volumes::remove)
+            .on(&self, volumes::show)
+            .on(&self, volumes::list)
+            .on(&self, reads::inode)
+            .on(&self, reads::folder)
+            .on(&self, reads::xattrs)
+            .on(&self, transaction::change)
+            .on(&self, mounts::renew)
+            .on(&self, mounts::end)
+            .on(&self, mounts::set_locks)
+    }
+}
+
+fn stopped(_: tokio::task::JoinError) -> ApiError {
+    ApiError::new(ErrorCode::Timeout, "the node has stopped during the request")
+}
+
+/// Runs work whose rows count for no team. A team with a full share can so mount its volume and make room.
+async fn outside_share<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::spawn(work).await.map_err(stopped)?
+}
+
+/// Volumes have no settings.
+pub type Settings = ();
+
+/// What volumes add to a node.
+pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
+    let volumes = Volumes::new(site.clone());
+    let part = Part { services: vec![volumes.clone()], ..Part::default() };
+    Ok(part.tables(rows::TABLES).work(reaper::run(volumes)))
+}

@@ -1,0 +1,24 @@
+//! Limits of volumes in a member.
+
+use std::time::Duration;
+
+use aspen_volumes::limits::CHUNK_BYTES;
+
+/// Chunks that the leader rewrites at once; up to 32 MiB of memory each.
+pub const MAX_COMPACTIONS: usize = 4;
+/// Bytes of the blobs that one chunk keeps, with their overwritten parts. The leader merges a chunk beyond it.
+pub const MAX_CHUNK_BLOB_BYTES: u64 = 2 * CHUNK_BYTES;
+/// Chunks that one transaction deletes; up to 90 KiB each.
+pub const MAX_DELETED_CHUNKS: usize = 128;
+/// Folders above the new place of a moved folder. Each is a read.
+pub const MAX_MOVE_DEPTH: usize = 900;
+/// Sessions of one volume; up to 150 KiB each. Tokens that only read may begin the first half.
+pub const MAX_VOLUME_MOUNTS: usize = 2_000;
+/// Mounts with locks on one file; up to 3 KiB each.
+pub const MAX_LOCKING_MOUNTS: usize = 256;
+/// Time for which a silent mount keeps its open files, and the locks that nobody else wants.
+pub const SESSION_LIFE: Duration = Duration::from_secs(600);
+/// Time for which a file stays after its last name. A mount that has it open says so meanwhile.
+pub const ORPHAN_LIFE: Duration = Duration::from_secs(60);
+/// Rows that count the usage of a volume. Changes of files conflict only if they share one.
+pub const USAGE_SHARDS: u64 = 64;

@@ -1,0 +1,191 @@
+//! The tables of volumes. All keys but a volume's own begin with its id.
+
+use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
+use aspen_api::{ApiError, Key, LogTime, Scope, record};
+use aspen_table::requests::{Cell, ColumnType};
+use aspen_table::{AnyTable, Column, Hex, PartRole, Table, Txn};
+use aspen_volumes::limits::{MAX_FILE_LOCKS, MAX_OPEN_FILES};
+use aspen_volumes::{BLOB_NAME, Chunk, Entry, Extent, Fault, FileLock, Inode, VolumeId, Xattrs};
+use net_blobs::Part;
+
+use crate::limits::MAX_LOCKING_MOUNTS;
+
+const KIND: &str = "volume";
+
+#[allow(unreachable_pub, reason = "the macro declares public types")]
+mod values {
+    use super::*;
+
+    record! {
+        pub struct VolumeRow {
+            pub id: u64,
+            pub quota_bytes: Option<u64>,
+            pub created_at_ms: u64,
+        }
+
+        /// Sums over inodes that have a name.
+        #[derive(Copy, Default)]
+        pub struct Usage {
+            pub bytes: u64,
+            pub inodes: u64,
+        }
+
+        pub struct Session {
+            pub machine: String [MAX_MACHINE_NAME_BYTES],
+            pub renewed: LogTime,
+            pub renewed_at_ms: u64,
+            pub open: Vec<u64> [MAX_OPEN_FILES],
+        }
+
+        /// The locks of one mount. They count while its session exists.
+        pub struct Holder {
+            pub session: u64,
+            pub sequence: u64,
+            pub locks: Vec<FileLock> [MAX_FILE_LOCKS],
+        }
+
+        #[derive(Default)]
+        pub struct Holders {
+            pub all: Vec<Holder> [MAX_LOCKING_MOUNTS],
+        }
+    }
+}
+pub(crate) use values::*;
+
+/// A volume's id, and the number of an inode, a session or a shard.
+pub(crate) type Numbered = (Hex, Hex);
+type Named = (Hex, Hex, Key);
+
+pub(crate) const VOLUMES: Table<String, VolumeRow> =
+    Table::<String, VolumeRow>::new("volumes", "_sys:volume/name/{}")
+        .columns(&[
+            Column::text("name", |name, _| name.clone()),
+            Column::text("id", |_, it| Hex(it.id).to_string()),
+            Column::new("quota_bytes", ColumnType::Number, |_, it, _| Cell::number(it.quota_bytes)),
+            Column::date("created_at_ms", |_, it| Some(it.created_at_ms)),
+        ])
+        .key_columns(1)
+        .readers(Scope::Volumes, |name, _| name)
+        .aliases(|name, it| vec![(Hex(it.id).to_string(), name)])
+        .part_of(KIND, PartRole::Root);
+/// Volumes whose rows are being deleted.
+pub(crate) const REMOVED: Table<Hex, bool> =
+    Table::new("removed_volumes", "_sys:volume/removed/{}").part_of(KIND, PartRole::Removal);
+pub(crate) const INODES: Table<Numbered, Inode> =
+    Table::<Numbered, Inode>::new("volume_inodes", "_sys:volume/inode/{}/{}")
+        .columns(&[
+            Column::text("volume_id", |(volume, _), _| volume.to_string()),
+            Column::number("inode", |_, it| it.number),
+            Column::text("kind", |_, it| it.kind.name().to_owned()),
+            Column::text("mode", |_, it| format!("{:04o}", it.mode)),
+            Column::number("uid", |_, it| it.uid.into()),
+            Column::number("gid", |_, it| it.gid.into()),
+            Column::number("links", |_, it| it.links.into()),
+            Column::number("size_bytes", |_, it| if it.is_folder() { 0 } else { it.size }),
+            Column::date("modified_at_ms", |_, it| Some(it.modified.unix_ms())),
+        ])
+        .key_columns(1)
+        .part_of(KIND, PartRole::Contents);
+pub(crate) const ENTRIES: Table<Named, u64> =
+    Table::<Named, u64>::new("volume_entries", "_sys:volume/entry/{}/{}/{}")
+        .columns(&[
+            Column::text("volume_id", |(volume, ..), _| volume.to_string()),
+            Column::number("folder", |(_, folder, _), _| folder.0),
+            Column::text("name", |(.., name), _| name.to_string()),
+            Column::number("inode", |_, inode| *inode),
+        ])
+        .key_columns(1)
+        .part_of(KIND, PartRole::Contents);
+/// The folder above each folder. It is not in the inode, so that busy ancestors do not disturb a rename.
+pub(crate) const PARENTS: Table<Numbered, u64> =
+    Table::new("volume_parents", "_sys:volume/parent/{}/{}").part_of(KIND, PartRole::Contents);
+pub(crate) const CHUNKS: Table<(Hex, Hex, Hex), Chunk> =
+    Table::new("volume_chunks", "_sys:volume/chunk/{}/{}/{}")
+        .blobs(BLOB_NAME, |chunk: &Chunk| {
+            blobs_of(&chunk.extents).iter().map(|blob| blob.hash.0).collect()
+        })
+        .known_as(KIND)
+        .part_of(KIND, PartRole::Contents);
+pub(crate) const XATTRS: Table<Numbered, Xattrs> =
+    Table::new("volume_xattrs", "_sys:volume/xattr/{}/{}").part_of(KIND, PartRole::Contents);
+pub(crate) const USAGE: Table<Numbered, Usage> =
+    Table::new("volume_usage", "_sys:volume/usage/{}/{}").part_of(KIND, PartRole::Contents);
+/// When an inode lost its last name.
+pub(crate) const ORPHANS: Table<Numbered, LogTime> =
+    Table::new("volume_orphans", "_sys:volume/orphan/{}/{}").part_of(KIND, PartRole::Contents);
+/// The id of a session is a secret of its mount, so it is no column.
+pub(crate) const SESSIONS: Table<Numbered, Session> =
+    Table::<Numbered, Session>::new("volume_mounts", "_sys:volume/mount/{}/{}").columns(&[
+        Column::text("volume_id", |(volume, _), _| volume.to_string()),
+        Column::text("machine", |_, it| it.machine.clone()),
+        Column::number("open_files", |_, it| it.open.len() as u64),
+        Column::date("seen_at_ms", |_, it| Some(it.renewed_at_ms)),
+    ]);
+pub(crate) const LOCKS: Table<Numbered, Holders> =
+    Table::new("volume_locks", "_sys:volume/lock/{}/{}");
+
+pub(crate) const TABLES: &[&dyn AnyTable] = &[
+    &VOLUMES, &REMOVED, &INODES, &ENTRIES, &PARENTS, &CHUNKS, &XATTRS, &USAGE, &ORPHANS, &SESSIONS,
+    &LOCKS,
+];
+
+/// The blobs of some extents, each once.
+pub(crate) fn blobs_of<'e>(extents: impl IntoIterator<Item = &'e Extent>) -> Vec<Part> {
+    let mut blobs: Vec<Part> = extents.into_iter().filter_map(Extent::blob).collect();
+    blobs.sort_by_key(|blob| (blob.hash, blob.bytes, blob.is_node));
+    blobs.dedup();
+    blobs
+}
+
+/// The rows of one volume in a transaction.
+pub(crate) struct Rows {
+    pub(crate) txn: Txn,
+    pub(crate) id: Hex,
+    pub(crate) quota_bytes: Option<u64>,
+}
+
+impl Rows {
+    /// Checks that the id belongs to the name, for which the caller has shown its right. A `fence` must exist.
+    pub(crate) async fn open(
+        txn: Txn,
+        volume: &VolumeId,
+        fence: Option<u64>,
+    ) -> Result<Self, ApiError> {
+        let row = txn.get(&VOLUMES, &volume.name).await?.filter(|row| row.id == volume.id);
+        let rows =
+            Self { txn, id: Hex(volume.id), quota_bytes: row.ok_or(Fault::Gone)?.quota_bytes };
+        if let Some(session) = fence {
+            rows.txn.get(&SESSIONS, &rows.key(session)).await?.ok_or(Fault::SessionEnded)?;
+        }
+        Ok(rows)
+    }
+
+    pub(crate) fn key(&self, number: u64) -> Numbered {
+        (self.id, Hex(number))
+    }
+
+    pub(crate) fn chunk_key(&self, inode: u64, index: u64) -> (Hex, Hex, Hex) {
+        (self.id, Hex(inode), Hex(index))
+    }
+
+    pub(crate) fn entry_key(&self, entry: &Entry) -> Result<Named, ApiError> {
+        entry.validate()?;
+        Ok((self.id, Hex(entry.folder), Key::new(entry.name.clone()).map_err(|_| Fault::Invalid)?))
+    }
+
+    pub(crate) async fn inode(&self, number: u64) -> Result<Inode, ApiError> {
+        Ok(self.txn.get(&INODES, &self.key(number)).await?.ok_or(Fault::Gone)?)
+    }
+
+    /// The inode with a name, if there is one.
+    pub(crate) async fn find(&self, entry: &Entry) -> Result<Option<Inode>, ApiError> {
+        match self.txn.get(&ENTRIES, &self.entry_key(entry)?).await? {
+            Some(number) => self.inode(number).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) async fn chunk(&self, inode: u64, index: u64) -> Result<Chunk, ApiError> {
+        Ok(self.txn.get(&CHUNKS, &self.chunk_key(inode, index)).await?.unwrap_or_default())
+    }
+}

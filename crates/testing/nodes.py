@@ -37,7 +37,8 @@ class Nodes(ExitStack):
         super().__init__()
         self.count, self.nodes = count, {}
         self.home = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.env = {"HOME": str(self.home), "PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
+        # With a shared runtime folder, commands would go to any `aspen-node dev` of this user.
+        self.env = {"HOME": str(self.home), "XDG_RUNTIME_DIR": str(self.home), "PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
 
     def __enter__(self):
         try:

@@ -36,7 +36,10 @@ fuzz_target!(|input: &[u8]| {
     aspen_identity::each_request(&mut check);
     aspen_dns::each_request(&mut check);
     aspen_documents::each_request(&mut check);
+    aspen_console::each_request(&mut check);
     aspen_federation::each_request(&mut check);
+    aspen_volumes::each_request(&mut check);
+    aspen_nix::each_request(&mut check);
     aspen_jobs::each_request(&mut check);
     aspen_schedules::each_request(&mut check);
     aspen_backup::each_request(&mut check);

@@ -5,6 +5,7 @@ mod backup;
 mod barrier;
 mod ci;
 mod cluster;
+mod console;
 pub(crate) mod completions;
 pub(crate) mod context;
 mod counter;
@@ -24,6 +25,7 @@ mod lease;
 mod lock;
 mod login;
 pub(crate) mod mesh;
+mod nix;
 mod patch;
 mod pki;
 mod plugin;
@@ -45,6 +47,7 @@ pub(crate) mod token;
 mod top;
 mod transit;
 mod user;
+mod volume;
 pub(crate) mod worker;
 
 use std::path::PathBuf;
@@ -169,6 +172,9 @@ pub(crate) enum OfCluster {
     Issue(issue::IssueArguments),
     /// Follow, start and stop the pipelines of a repository.
     Ci(ci::CiArguments),
+    /// Host binary caches for Nix, and build on workers.
+    #[command(subcommand)]
+    Nix(nix::NixCommand),
     /// Find the instances of services.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -206,6 +212,9 @@ pub(crate) enum OfCluster {
     /// Edit JSON documents together, also offline (Automerge).
     #[command(subcommand)]
     Doc(doc::DocCommand),
+    /// Create file systems that many machines mount with aspen-fuse.
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Let SQL find keys by their values without a scan.
     #[command(subcommand)]
     Index(index::IndexCommand),
@@ -222,6 +231,12 @@ Examples:
   aspen-cli top --once | grep SILENT
   aspen-cli --json top | jq .writes_per_second")]
     Top(TopArguments),
+    /// Open the web console, logged in with your rights.
+    #[command(after_help = "\
+Examples:
+  aspen-cli console
+  aspen-cli console --address https://aspen.example.com")]
+    Console(console::ConsoleArguments),
     /// Create, list, renew and revoke access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -270,9 +285,11 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Patch(_)
         | OfCluster::Issue(_)
         | OfCluster::Ci(_)
+        | OfCluster::Nix(_)
         | OfCluster::Service(_)
         | OfCluster::Dns(_)
         | OfCluster::Doc(_)
+        | OfCluster::Volume(_)
         | OfCluster::Proxy(_)
         | OfCluster::S3(_)
         | OfCluster::Secret(_)
@@ -285,6 +302,7 @@ pub(crate) fn check(command: &OfCluster) -> Result<(), Failure> {
         | OfCluster::Index(_)
         | OfCluster::Federation(_)
         | OfCluster::Top(_)
+        | OfCluster::Console(_)
         | OfCluster::User(_)
         | OfCluster::Login(_)
         | OfCluster::Whoami
@@ -319,6 +337,7 @@ pub(crate) async fn run(
         OfCluster::Patch(arguments) => patch::run(client, arguments).await,
         OfCluster::Issue(arguments) => issue::run(client, arguments).await,
         OfCluster::Ci(arguments) => ci::run(client, arguments).await,
+        OfCluster::Nix(command) => Box::pin(nix::run(client, command)).await,
         OfCluster::Service(command) => service::run(client, command).await,
         OfCluster::Dns(command) => dns::run(client, command).await,
         OfCluster::Proxy(command) => proxy::run(client, command).await,
@@ -335,7 +354,9 @@ pub(crate) async fn run(
         OfCluster::Table(command) => table::run(client, command).await,
         OfCluster::Federation(arguments) => Box::pin(federation::run(client, arguments)).await,
         OfCluster::Doc(command) => Box::pin(doc::run(client, command)).await,
+        OfCluster::Volume(command) => Box::pin(volume::run(client, command)).await,
         OfCluster::Index(command) => index::run(client, command).await,
+        OfCluster::Console(arguments) => console::run(client, arguments).await,
         OfCluster::Top(arguments) => top::run(client, arguments).await,
         OfCluster::Token(command) => token::run(client, command).await,
         OfCluster::User(command) => user::run(client, command).await,

@@ -10,13 +10,13 @@ use crate::commands::mesh::words;
 /// A test checks that each command is in one group.
 const GROUPS: [(&str, &str); 8] = [
     ("Access", "login context whoami user token audit"),
-    ("Data", "kv lease log doc blob transfer s3 table sql index"),
+    ("Data", "kv lease log doc volume blob transfer s3 table sql index"),
     ("Coordination", "lock rwlock semaphore election barrier counter sequence ratelimit queue"),
     ("Work", "job worker hook daemon plugin plugin-keys"),
-    ("Code", "repo patch issue ci"),
+    ("Code", "repo patch issue ci nix"),
     ("Secrets", "secret transit pki run"),
     ("Network", "pub sub rpc reserve reservations programs service dns proxy federation"),
-    ("Operation", "cluster top deck backup admin ice operator completions"),
+    ("Operation", "cluster console top deck backup admin ice operator completions"),
 ];
 
 /// The command line with all its help.

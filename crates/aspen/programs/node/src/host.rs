@@ -93,11 +93,7 @@ pub(crate) async fn open(
         false => users.access(id),
     };
     let tables = site.tables.clone();
-    let is_reserved = move |name: &str| {
-        tables.all().iter().any(|table| table.blob_name() == Some(name))
-            || name == aspen_blobs::large::NAME
-            || net_daemons::is_blob_name(name)
-    };
+    let is_reserved = move |name: &str| aspen_console_server::is_reserved_blob_name(&tables, name);
     let users = clients.blobs.clone();
     let teams: Teams = Arc::new(move |id| users.team(id));
     let users = clients.blobs.clone();

@@ -78,7 +78,7 @@ impl HttpSettings {
         }
     }
 
-    /// Where the status page is, if the door listens at `addr` and others reach the node at `own`.
+    /// Where the console is, if the door listens at `addr` and others reach the node at `own`.
     pub(crate) fn page(&self, addr: SocketAddr, own: SocketAddr) -> String {
         let ip = if addr.ip().is_unspecified() { own.ip() } else { addr.ip() };
         let scheme = if self.tls.is_some() { "https" } else { "http" };

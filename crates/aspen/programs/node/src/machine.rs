@@ -81,11 +81,11 @@ impl Machines {
     }
 }
 
-/// What the process measures of itself. `page` is the address of its status page.
+/// What the process measures of itself. `page` is the address of its console.
 pub(crate) fn collector(page: String) -> Box<dyn Collector> {
     collect("process", move |out| {
         let texts = [("version", env!("CARGO_PKG_VERSION")), ("page", &*page)];
-        out.info("aspen_node_info", "The program, and its status page.", &texts);
+        out.info("aspen_node_info", "The program, and its console.", &texts);
         if let Some(bytes) = net_host::activity::memory_bytes() {
             out.gauge("process_resident_memory_bytes", "Memory of the process.", bytes as f64);
         }

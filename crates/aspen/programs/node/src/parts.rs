@@ -44,7 +44,7 @@ use crate::protected::Protected;
 use crate::restore;
 use crate::run_error::RunError;
 use crate::settings::{Settings, SettingsError, StorageBackend};
-use crate::status::{self, Cluster, ClusterAccess, StatusService};
+use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
 use crate::ticket_file::TicketFile;
 use crate::{certificates, joining, maintenance};
 
@@ -135,7 +135,8 @@ impl Parts {
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
-        let all = part.services.into_iter().chain([whole.clone() as Arc<dyn Service>]);
+        let console = ConsoleService::new(&site, whole.clone());
+        let all = part.services.into_iter().chain([whole.clone() as _, console.clone() as _]);
         let answers = (all.collect(), part.interceptors);
         let metrics = prometheus::Registry::new();
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
@@ -178,6 +179,7 @@ impl Parts {
             work.spawn_on(task, &site.pool);
         }
         work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
+        work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
@@ -496,6 +498,14 @@ fn serve(
     }
     let services = ClusterServices::serve(mesh, node, &server)?;
     Ok((server, services))
+}
+
+/// The sources of the numbers in the console's charts.
+fn charted(node: &ClusterNode, server: &RequestServer, host: &Host) -> Vec<Box<dyn Collector>> {
+    let mut all = server.registry().collectors();
+    all.retain(|it| it.desc().iter().any(|desc| desc.fq_name.contains("aspen_jobs")));
+    all.extend([node.collector(), server.collector(), host.blobs().collector()]);
+    all
 }
 
 /// What a node finds on disks.

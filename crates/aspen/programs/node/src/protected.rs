@@ -13,10 +13,11 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 23] = [
+const PROTECTED: [(&str, &str); 26] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
+    ("_sys:console/", "console"),
     ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),
     ("_sys:revoked-token/", "token revoke"),
@@ -36,6 +37,9 @@ const PROTECTED: [(&str, &str); 23] = [
     ("__aspen_origin:", "federation"),
     // Nodes load these rows without the limits that a change must pass.
     ("_sys:doc/", "doc"),
+    ("_sys:volume/", "volume"),
+    // Nodes sign these rows, and machines run what is signed.
+    ("_sys:nix/", "nix"),
     // A forged reply would tell a client that its change has happened.
     ("_sys:reply/", "help"),
     // These start commands on workers.

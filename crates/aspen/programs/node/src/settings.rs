@@ -110,7 +110,7 @@ pub(crate) struct NodeArguments {
     /// hardware,software
     #[arg(long, env = "ASPEN_WITHHOLD", value_name = "KEY", value_delimiter = ',')]
     withhold: Option<Vec<String>>,
-    /// HTTP address for the status page, /healthz, /readyz, /writablez and /metrics [default: 127.0.0.1]. Any
+    /// HTTP address for the console, /healthz, /readyz, /writablez and /metrics [default: 127.0.0.1]. Any
     /// other address needs TLS, and the page and /metrics then need a token (Authorization: Bearer TOKEN).
     #[arg(long, env = "ASPEN_HTTP_HOST", value_name = "IP")]
     http_host: Option<IpAddr>,

@@ -67,7 +67,7 @@ fn for_setup(flag: Arg) -> Arg {
             flag.help("Data folder [default: that of the service, or ~/.local/share/aspen/node]")
         }
         Some("http-port") => {
-            flag.help("HTTPS port for git, Vault's API and the status page [default: 7080]")
+            flag.help("HTTPS port for git, Vault's API and the console [default: 7080]")
         }
         None | Some("zone" | "machine") => flag,
         Some(_) => flag.hide(true),

@@ -45,9 +45,12 @@ systems! {
     aspen_vault::part,
     aspen_dns_server::part,
     aspen_documents_server::part,
+    aspen_volumes_server::part,
     aspen_backup::part,
     aspen_sql_server::part,
     aspen_federation_server::part,
+    aspen_console_server::part,
+    aspen_nix_server::part,
     #[cfg(test)]
     visits::part,
 }

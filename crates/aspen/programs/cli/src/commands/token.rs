@@ -148,7 +148,9 @@ pub(crate) struct Issue {
     /// log-write:PREFIX or log-full:PREFIX for logs; daemon:PREFIX; job:PREFIX, worker:PREFIX or shell for
     /// jobs; repo-read:NAME, repo-write:NAME, repo-admin:NAME or pipelines; doc-read:PREFIX, doc-write:PREFIX
     /// or doc-admin:PREFIX for documents; publish:PREFIX, subscribe:PREFIX or consume:PREFIX (with queue
-    /// groups) for channels; serve:PREFIX or call:PREFIX for methods; admin or delegate. Repeat it for more.
+    /// groups) for channels; serve:PREFIX or call:PREFIX for methods; nix-read:NAME, nix-write:NAME or
+    /// nix-admin:NAME for Nix caches; volume-read:NAME, volume-write:NAME or volume-admin:NAME for volumes;
+    /// admin or delegate. Repeat it for more.
     #[arg(long = "capability", value_name = "CAPABILITY")]
     pub(crate) capabilities: Vec<Capability>,
     /// With --key-file: who may use it, an entity id or `bearer` [default: bearer]

@@ -1,4 +1,4 @@
-//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the status page
+//! `top`: how the cluster is, as a tab of the deck or printed once. A member makes the report; the console
 //! shows the same report.
 
 use std::io::{IsTerminal, stdout};

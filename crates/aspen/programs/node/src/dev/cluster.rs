@@ -141,6 +141,14 @@ impl DevCluster {
         &self.client
     }
 
+    /// A link that logs a browser in at the first node.
+    pub(crate) async fn console_link(&mut self) -> Result<String, DevError> {
+        let (page, addr) = (self.node(1)?.page()?, self.node(1)?.addr()?);
+        // The page itself says how to log in.
+        let link = self.client.send_to(&addr, aspen_console::CreateConsoleLink {}).await;
+        Ok(page + link.as_ref().map_or("", |link| link.path.expose()))
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }

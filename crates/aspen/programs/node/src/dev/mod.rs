@@ -249,11 +249,9 @@ async fn show(cluster: &mut DevCluster, is_terminal: bool) -> Infallible {
     if let Some(place) = cluster.place() {
         hints::say(place);
     }
-    for node in cluster.nodes() {
-        match node.page() {
-            Ok(page) => out::line(format!("status page of node {}: {page}", node.number)),
-            Err(error) => tracing::warn!("{error}"),
-        }
+    match cluster.console_link().await {
+        Ok(link) => out::line(format!("Open the console: {link}")),
+        Err(error) => tracing::warn!("{error}"),
     }
     out::line("Ctrl-C stops the cluster and removes its data.");
     let mut lines = status::Lines::new(is_terminal);

@@ -121,7 +121,7 @@ impl NodeProcess {
         fs::read_to_string(self.folder.join(aspen_secrets::ROOT_TOKEN_FILE)).ok()
     }
 
-    /// The URL of the node's status page, below which its HTTP APIs are.
+    /// The URL of the node's console, below which its HTTP APIs are.
     pub(crate) fn page(&self) -> Result<String, DevError> {
         let addr = fs::read_to_string(self.folder.join(ADDRESS_FILE));
         let addr = addr.map_err(|error| self.failed(&format!("has no HTTP address: {error}")))?;

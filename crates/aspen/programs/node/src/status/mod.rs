@@ -1,13 +1,12 @@
-//! The state of the cluster, for people: as a page in a browser, as JSON, and for clients of the mesh.
+//! The state of the cluster, for people: for the console, as JSON, and for clients of the mesh.
 //!
-//! The page works without JavaScript: it reloads itself. With JavaScript it updates in place.
-//!
-//! Invariants: the page's callers must be allowed to read `/metrics`; values of keys are never shown, and names
-//! of locks, queues, services, plugins and jobs only to callers that may list them; without viewers, nothing is
-//! measured; all viewers share one poll of the cluster ([`poll`]).
+//! Invariants: callers must be allowed to read `/metrics`; values of keys are never shown, and names of locks,
+//! queues, services, plugins and jobs only to callers that may list them; without viewers, no other member is
+//! asked; all viewers share one poll of the cluster ([`poll`]).
 
 mod buckets;
-mod page;
+mod history;
+mod overview;
 mod poll;
 mod report;
 mod sample;
@@ -17,19 +16,18 @@ use std::sync::{Arc, OnceLock};
 
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::status::{
-    GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
+    ClusterStatus, GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
 };
 use aspen_api::{ApiError, ErrorCode, MemberId, family};
 use aspen_door::{Access, Credentials, Refusal, Web, WebServices};
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderName, header};
-use axum::response::{Html, IntoResponse, Redirect};
+use axum::response::IntoResponse;
 use axum::routing::get;
-use data_encoding::HEXLOWER;
-use net_health::{Handover, Question};
+use net_health::{Handover, Question, Verdict};
 
-use crate::identity::random;
+pub(crate) use overview::ConsoleService;
 pub(crate) use poll::{Cluster, ClusterAccess};
 use report::{with_verdict, without_names};
 
@@ -50,11 +48,7 @@ impl StatusService {
     }
 
     async fn tell(&self, request: &GetStatus) -> Result<StatusResult, ApiError> {
-        let (status, verdict) = (*self.cluster()?.poll().await).clone();
-        answer(serde_json::to_string(&match request.has_names {
-            true => with_verdict(status, &verdict),
-            false => with_verdict(without_names(status), &verdict.without_names()),
-        }))
+        shown(&*self.cluster()?.poll().await, request.has_names)
     }
 
     async fn judge(&self, request: GetVerdict) -> Result<StatusResult, ApiError> {
@@ -87,6 +81,17 @@ impl StatusService {
     }
 }
 
+/// The result of a poll, as a caller may see it.
+fn shown(
+    (status, verdict): &(ClusterStatus, Verdict),
+    has_names: bool,
+) -> Result<StatusResult, ApiError> {
+    answer(serde_json::to_string(&match has_names {
+        true => with_verdict(status.clone(), verdict),
+        false => with_verdict(without_names(status.clone()), &verdict.clone().without_names()),
+    }))
+}
+
 fn answer(json: serde_json::Result<String>) -> Result<StatusResult, ApiError> {
     let json = json.map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?;
     Ok(StatusResult { json })
@@ -106,12 +111,10 @@ impl Service for StatusService {
     }
 }
 
-/// `/` and `/status.json`, for these callers.
+/// `/status.json`, for these callers.
 pub(crate) fn web(viewers: WebServices) -> Web {
-    let routes = Router::new().route("/", get(html)).route("/status.json", get(json));
-    // The router gives a page no request for its own path with a slash at the end.
-    let routes = routes.route("/repos/", get(async || Redirect::permanent("/repos")));
-    Web::new("/", routes.with_state(Arc::new(viewers))).open_to(Access::Machine)
+    let routes = Router::new().route("/", get(json)).with_state(Arc::new(viewers));
+    Web::new("/status.json", routes).open_to(Access::Machine)
 }
 
 /// The status as JSON, as this caller may see it.
@@ -125,24 +128,9 @@ async fn status(viewers: &WebServices, caller: &Credentials) -> Result<String, A
     Ok(status.json)
 }
 
-/// What both answers say about themselves: they are of this moment, and of the type that they claim.
+/// The answer is of this moment, and of the type that it claims.
 const FRESH: [(HeaderName, &str); 2] =
     [(header::CACHE_CONTROL, "no-store"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-
-async fn html(
-    State(viewers): State<Arc<WebServices>>,
-    caller: Credentials,
-) -> Result<impl IntoResponse, Refusal> {
-    let status = serde_json::from_str(&status(&viewers, &caller).await?)
-        .map_err(|error| ApiError::new(ErrorCode::InternalError, error.to_string()))?;
-    let nonce = HEXLOWER.encode(&random()[..16]);
-    let policy = format!(
-        "default-src 'none'; style-src 'nonce-{nonce}'; script-src 'nonce-{nonce}'; img-src data:; \
-         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-    );
-    let policy = [(header::CONTENT_SECURITY_POLICY, policy)];
-    Ok((FRESH, policy, Html(page::render(&status, &nonce))))
-}
 
 async fn json(
     State(viewers): State<Arc<WebServices>>,

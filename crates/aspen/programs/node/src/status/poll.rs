@@ -25,7 +25,7 @@ use super::sample::Sample;
 use super::work::work;
 
 /// Time for which a look serves later viewers.
-const FRESH: Duration = Duration::from_secs(1);
+pub(super) const FRESH: Duration = Duration::from_secs(1);
 /// Age at which samples are too old to tell how much is read and written now.
 const OLD: Duration = Duration::from_secs(30);
 /// Least age of the samples since which latencies count; the most is twice as much.
@@ -92,6 +92,19 @@ impl Cluster {
             (last.earlier.base, last.next_base) = (HashMap::new(), None);
             tokio::time::sleep(BETWEEN).await;
         }
+        self.look(&mut last, members).await
+    }
+
+    /// The same from one sample of each member, which takes no pause.
+    pub(super) async fn poll_without_rates(&self) -> Arc<(ClusterStatus, Verdict)> {
+        self.look(&mut LastPoll::default(), self.reach.node.cluster_state().nodes).await
+    }
+
+    async fn look(
+        &self,
+        last: &mut LastPoll,
+        members: Vec<ClusterMember>,
+    ) -> Arc<(ClusterStatus, Verdict)> {
         let question = Question::default();
         let (answers, verdict) =
             tokio::join!(self.reach.ask_all(&members), self.monitor.verdict(&question));
@@ -171,14 +184,14 @@ impl ClusterAccess {
     }
 
     /// Counts locks, queues and services apart from the node's other work; `None` if the state cannot be read.
-    async fn survey(&self) -> Option<Survey> {
+    pub(super) async fn survey(&self) -> Option<Survey> {
         let view = self.node.local_view().ok()?;
         let now_ms = self.node.log_time();
         let scan = move || survey(|scan| Ok(view.view().scan(scan)?), now_ms);
         match spawn_blocking(scan).await.ok()? {
             Ok(survey) => Some(survey),
             Err(error) => {
-                tracing::warn!(%error, "the status page cannot count locks, queues and services");
+                tracing::warn!(%error, "cannot count locks, queues and services");
                 None
             }
         }

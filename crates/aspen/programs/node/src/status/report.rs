@@ -144,7 +144,7 @@ impl Observation<'_> {
         }
     }
 
-    /// The status page of a member. One on loopback is of use only to readers of the same machine.
+    /// The console of a member. One on loopback is of use only to readers of the same machine.
     fn page(&self, member: &ClusterMember, sample: &Sample) -> Option<String> {
         let page = sample.page.clone()?;
         let ip = |member: &ClusterMember| member.addr.addrs.first().map(SocketAddr::ip);
@@ -256,16 +256,12 @@ fn services(survey: &Survey) -> Vec<ServiceStatus> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use std::time::Duration;
 
     use aspen_api::cluster::{HealthReason, HealthStatus};
-    use aspen_coordination::SurveyedQueue;
-    use aspen_coordination::lock::Held;
-    use aspen_coordination::queue::QueueStatusResult;
-    use aspen_plugin_api::requests::State;
     use net_types::{EntityId, PeerAddr};
 
     use super::*;
@@ -318,41 +314,6 @@ pub(super) mod tests {
     ) -> ClusterStatus {
         let (answers, earlier) = (answers.into_iter().collect(), PollHistory::default());
         Observation { facts, answers: &answers, earlier: &earlier }.report()
-    }
-
-    /// A report in which everything that others choose is `text`.
-    pub(in super::super) fn named(text: &str) -> ClusterStatus {
-        let status = QueueStatusResult {
-            settings: None,
-            ready: 1,
-            delayed: 2,
-            in_flight: 3,
-            dead: 4,
-            total_enqueued: 10,
-            total_acknowledged: 0,
-        };
-        let queue = SurveyedQueue { name: text.parse().unwrap(), status, has_more: false };
-        let plugin = Plugin {
-            name: text.to_owned(),
-            version: text.to_owned(),
-            wasm_hash: String::new(),
-            state: State::Ready,
-            is_settled: true,
-            reason: String::new(),
-            counts: Vec::new(),
-        };
-        let queues = Counted { count: 1_000_000, has_more: true };
-        let (holder, note) = (text.to_owned(), text.to_owned());
-        let held =
-            Held { holder, note, fencing_token: 1, ttl_ms: 5_000, deadline_ms: LogTime(4_000) };
-        let first_locks = vec![(text.parse().unwrap(), held)];
-        let survey = Survey { queues, first_queues: vec![queue], first_locks, ..Survey::default() };
-        let machines = vec![Machine { node_id: MemberId(1), name: text.to_owned() }];
-        let (survey, plugins) = (Some(survey), vec![plugin]);
-        let facts = LocalState { survey, plugins, machines, ..facts(1, Some(1)) };
-        let version = text.replace('\\', "\\\\").replace('"', "\\\"");
-        let info = format!("aspen_node_info{{version=\"{version}\"}} 1");
-        ClusterStatus { reasons: vec![text.to_owned()], ..report(&facts, [answer(1, &info, None)]) }
     }
 
     #[test]

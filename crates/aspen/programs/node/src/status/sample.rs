@@ -22,11 +22,14 @@ pub(super) struct Sample {
     pub(super) applied: Option<u64>,
     /// The state, in files and in memory.
     pub(super) data_bytes: Option<u64>,
+    pub(super) blob_bytes: u64,
+    /// Jobs that wait for a worker. Only a leader counts them.
+    pub(super) pending_jobs: u64,
     pub(super) free_bytes: Option<u64>,
     /// Memory of the process.
     pub(super) memory_bytes: Option<u64>,
     pub(super) version: Option<String>,
-    /// The address of its status page.
+    /// The address of its console.
     pub(super) page: Option<String>,
     /// In the order of [`Sample::LATENCIES`].
     pub(super) latencies: [Buckets; 4],
@@ -76,6 +79,8 @@ impl Sample {
             data_bytes: files
                 .zip(count("aspen_state_memory_bytes"))
                 .map(|(one, other)| one + other),
+            blob_bytes: count("net_blob_bytes").unwrap_or(0),
+            pending_jobs: 0,
             free_bytes: count("aspen_disk_available_bytes"),
             memory_bytes: count("process_resident_memory_bytes"),
             version: None,
@@ -108,6 +113,10 @@ impl Sample {
                 if let Some(id) = node() {
                     self.followers.entry(id).or_default().silence = Some(value);
                 }
+                return;
+            }
+            ("aspen_jobs_pending", _) => {
+                self.pending_jobs = self.pending_jobs.saturating_add(value as u64);
                 return;
             }
             ("aspen_node_info", _) => {

@@ -45,16 +45,18 @@ impl Browser {
         BufReader::new(door)
     }
 
-    /// Every answer must forbid scripts, and every page must have none.
+    /// Every answer must forbid all scripts but the console's, and every page must have no other.
     fn get(&self, path: &str) -> Page {
         let mut answer = Vec::new();
         self.send(path).read_to_end(&mut answer).unwrap();
         let answer = String::from_utf8_lossy(&answer);
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        assert!(head.contains("default-src 'none'") && !head.contains("script"), "{path}: {head}");
+        let others = head.replace("script-src 'sha256-", "");
+        assert!(head.contains("default-src 'none'") && !others.contains("script"), "{path}: {head}");
         assert!(head.contains("x-content-type-options: nosniff"), "{path}: {head}");
         if head.contains("content-type: text/html") {
             assert!(body.ends_with("</html>"), "{path} is incomplete");
+            let body = body.replacen("<script defer src=\"/assets/console.js?", "", 1);
             for planted in ["<script", "<iframe", "<img src=x", "\" onmouse", "href=\"javascript"] {
                 assert!(!body.contains(planted), "{path} has {planted}");
             }
@@ -149,7 +151,7 @@ fn every_page_needs_the_right_to_read_its_repository() {
         for password in ["", "wrong"] {
             let refused = Browser::of(&node, password).get(&path);
             assert!(
-                refused.status == 401 && refused.head.contains("authenticate: Basic"),
+                refused.status == 401 && refused.body.contains("<h1>Log in"),
                 "{page}"
             );
         }
@@ -309,7 +311,7 @@ fn a_log_grows_in_its_page_while_the_job_runs() {
         .commit(".aspen/ci.json", json!({"stages": [{"name": "test", "jobs": [job]}]}).to_string());
     team.work.git(&["push", "--quiet", "origin", "main"]);
     until("the run exists", || (browser.get(&format!("{APP}/runs/1")).status == 200).then_some(()));
-    assert!(browser.shows("/runs/1", &["test", "/runs/1/log/wait"]).head.contains("refresh: "));
+    assert!(browser.shows("/runs/1", &["test", "/runs/1/log/wait"]).body.contains("data-live"));
 
     let (mut page, mut text) = (browser.send(&format!("{APP}/runs/1/log/wait")), String::new());
     while !text.contains("<span class=\"k\">&lt;script&gt;</span> first") {
@@ -319,7 +321,7 @@ fn a_log_grows_in_its_page_while_the_job_runs() {
     page.read_to_string(&mut text).unwrap();
     assert!(text.contains("last</pre>") && text.contains("badge success"), "{text}");
 
-    let is_over = || !browser.shows("/runs/1", &[]).head.contains("refresh: ");
+    let is_over = || !browser.shows("/runs/1", &[]).body.contains("data-live");
     until("the run ends", || is_over().then_some(()));
     browser.shows("/runs", &["badge success", "/runs/1"]);
     browser.shows("/runs/1/text/wait", &["<script>", "last"]);

@@ -85,6 +85,7 @@ fn each_request(sender: &mut Sender) {
     aspen_backup::each_request(sender);
     aspen_blobs::each_request(sender);
     aspen_ci::requests::each_request(sender);
+    aspen_console::each_request(sender);
     aspen_coordination::each_request(sender);
     aspen_dns::each_request(sender);
     aspen_documents::each_request(sender);
@@ -96,6 +97,7 @@ fn each_request(sender: &mut Sender) {
     aspen_jobs::each_request(sender);
     aspen_logs::each_request(sender);
     aspen_mesh_secret::each_request(sender);
+    aspen_nix::each_request(sender);
     aspen_plugin_api::requests::each_request(sender);
     aspen_proxy::each_request(sender);
     aspen_roster::each_request(sender);
@@ -103,6 +105,7 @@ fn each_request(sender: &mut Sender) {
     aspen_secrets::each_request(sender);
     aspen_sql::each_request(sender);
     aspen_table::requests::each_request(sender);
+    aspen_volumes::each_request(sender);
 }
 
 #[test]
@@ -117,7 +120,9 @@ fn each_request_lets_in_the_roles_of_its_line() {
             .json()
     };
     let other = "--capability full:z --capability log-full:z --capability daemon:z --capability job:z \
-                 --capability worker:z --capability repo-admin:z/ --capability doc-admin:z";
+                 --capability volume-admin:z \
+                 --capability worker:z --capability repo-admin:z/ \
+                 --capability nix-admin:z --capability doc-admin:z";
     let rights = [
         ("other", other),
         ("viewer", "--role viewer"),

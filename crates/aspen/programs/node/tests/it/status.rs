@@ -1,4 +1,4 @@
-//! The status page of real nodes: in a browser's words, as JSON, and for callers who may not see everything.
+//! The status of real nodes: in a browser's words, as JSON, and for callers who may not see everything.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -70,7 +70,15 @@ fn the_page_shows_names_as_text_and_no_values() {
     assert_eq!(member["page"], format!("http://{}/", node.field("http")));
     assert!(member["memory_bytes"].as_u64() > Some(1 << 20), "{member}");
 
-    let page = get(&node, "/", "");
+    assert!(get(&node, "/", "").starts_with("HTTP/1.1 401 "));
+    let link = cli.json(&["console"]).json();
+    let (_, code) = link["url"].as_str().unwrap().split_once('?').unwrap();
+    let login = get(&node, &format!("/login?{code}"), "");
+    let cookie = login.split([' ', ';']).find(|word| word.starts_with("aspen-session=")).unwrap();
+    let page = until("the overview with a chart", || {
+        let page = get(&node, "/", &format!("Cookie: {cookie}\r\n"));
+        page.contains("Free disk: up to").then_some(page)
+    });
     assert!(page.starts_with("HTTP/1.1 200 ") && page.contains("text/html"), "{page}");
     assert!(page.contains("content-security-policy: default-src 'none'"), "{page}");
     assert!(page.contains("&lt;script&gt;alert(&quot;x&quot;)&lt;/script&gt;"), "{page}");

@@ -1,15 +1,16 @@
-//! The pages of the forge, at `/repos`: files, history, issues, patches and pipelines. They only read, and have
-//! no JavaScript.
+//! The pages of the forge, at `/repos`: files, history, issues, patches and pipelines. They are part of the
+//! console, and `actions.rs` has their forms.
 //!
 //! The node's other APIs share this origin, so a script in a page could use them. Three things prevent one:
 //! - Templates escape all text. Only `markdown.rs` and `code.rs` turn text into HTML themselves.
-//! - Every answer has a Content-Security-Policy that allows no script (`layout.rs`).
+//! - Every answer has a Content-Security-Policy that allows only the console's script.
 //! - Raw files are plain text, images or downloads, in a sandbox (`pages/raw.rs`).
 //!
 //! Invariants: a page of a repository needs a `Visit`, which only a reader of that repository gets
 //! (`visit.rs`); git gets object ids as revisions, and paths only after `--` (`read.rs`); every page is bounded
 //! ([`limits`]).
 
+mod actions;
 mod code;
 mod layout;
 pub mod limits;
@@ -17,53 +18,52 @@ mod markdown;
 mod pages;
 mod read;
 mod terminal;
-mod text;
 mod url;
 mod visit;
 
 use std::sync::Arc;
 
-use aspen_door::{Access, OwnAddress, Web};
+use aspen_api::service::Caller;
+use aspen_console_ui::{self as console, Stop, open_pages, text};
+use aspen_door::{OwnAddress, Web};
 use aspen_forge_server::{ApiResult, Forge};
 use axum::Router;
-use axum::extract::State;
 use axum::http::request::Parts;
-use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
 
 use crate::url::Query;
 use crate::visit::{Pages, Visit, not_found};
 
-/// The pages at `/repos`.
+/// The pages at `/repos`. Callers who may clone without a token may also read them without a login.
 pub fn page(forge: Arc<Forge>) -> Web {
-    let routes = Router::new()
-        .route("/style.css", get(layout::style))
-        .route("/", get(answer))
-        .fallback(get(answer))
-        .layer(map_response(layout::protect));
-    // The pages check tokens themselves: browsers send them as passwords.
-    Web::new(url::ROOT, routes.with_state(Arc::new(Pages::new(forge)))).open_to(Access::Everyone)
-}
-
-async fn answer(
-    State(pages): State<Arc<Pages>>,
-    OwnAddress(origin): OwnAddress,
-    request: Parts,
-) -> Response {
-    route(pages, origin, &request).await.unwrap_or_else(layout::error)
+    let pages = Arc::new(Pages::new(forge.clone()));
+    let answer = get(move |console, OwnAddress(origin), request: Parts| async move {
+        route(pages, console, origin, &request).await.map_err(Stop::from)
+    });
+    let routes = Router::new().route("/", answer.clone()).fallback(answer.post(actions::carry_out));
+    open_pages(&forge.site, url::ROOT, routes)
 }
 
 /// Splits the path itself, since the router's parameters must be UTF-8 and names of files need not be.
-async fn route(pages: Arc<Pages>, origin: String, request: &Parts) -> ApiResult<Response> {
-    let person = pages.forge.visitor(&request.headers).await?;
-    let query = Query::of(request.uri.query());
+async fn route(
+    pages: Arc<Pages>,
+    console: console::Visit,
+    origin: String,
+    request: &Parts,
+) -> ApiResult<Response> {
+    let token = console.person.token().cloned().map(aspen_api::service::ShownToken);
+    let person = match console.person {
+        console::Person::Stranger => pages.forge.visitor(&request.headers).await?,
+        _ => pages.forge.caller(&Caller { token, ..Caller::process() }).await?,
+    };
+    let query = Query(console.query.clone());
     let words: Vec<&str> = request.uri.path().split('/').filter(|word| !word.is_empty()).collect();
     let (visit, page) = match &words[..] {
         [] => return pages::repos::list(&pages, &person, None, &query, origin).await,
         [team] => return pages::repos::list(&pages, &person, Some(team), &query, origin).await,
         [team, name, page @ ..] => {
-            (Visit::admit(pages, &person, team, name, query, origin).await?, page)
+            (Visit::admit(pages, &person, team, name, console, origin).await?, page)
         }
     };
     match page {

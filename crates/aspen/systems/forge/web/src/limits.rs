@@ -47,8 +47,6 @@ pub const MAX_SHOWN_DIFF_FILES: usize = 500;
 pub const MAX_INLINE_DIFF_LINES: usize = 1_500;
 /// Runs that the page of a patch lists.
 pub const MAX_SHOWN_PATCH_RUNS: usize = 5;
-/// Seconds after which a browser loads the page of an unfinished run again.
-pub const RUN_PAGE_REFRESH_SECONDS: u64 = 5;
 /// Logs that a node sends at once. Each has a connection and about 2 MiB.
 pub const MAX_LIVE_LOGS: usize = 64;
 /// Time for which a page follows a log. The reader's token is checked only at its start.

@@ -3,21 +3,15 @@
 //! Invariant: an address that is written here starts with `/repos/`, and has only characters that mean nothing
 //! in HTML.
 
+use aspen_console_ui::Fields;
+pub(crate) use aspen_console_ui::encode;
 use aspen_forge::{Oid, RepoName};
 use aspen_forge_server::ApiResult;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::percent_decode_str;
 
 use crate::visit::not_found;
 
 pub(crate) const ROOT: &str = "/repos";
-
-const ESCAPED: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-
-/// Bytes as a part of a path or of a query. Slashes stay.
-pub(crate) fn encode(bytes: impl AsRef<[u8]>) -> String {
-    percent_encode(bytes.as_ref(), ESCAPED).to_string()
-}
 
 pub(crate) fn decode(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()
@@ -58,15 +52,11 @@ impl Links {
 }
 
 /// The part of an address after `?`.
-pub(crate) struct Query(String);
+pub(crate) struct Query(pub(crate) Fields);
 
 impl Query {
-    pub(crate) fn of(query: Option<&str>) -> Self {
-        Self(query.unwrap_or_default().to_owned())
-    }
-
     pub(crate) fn bytes(&self, name: &str) -> Option<Vec<u8>> {
-        self.0.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).map(decode)
+        self.0.all(name).next().map(|value| value.to_vec())
     }
 
     /// An invalid value counts as absent.
@@ -77,20 +67,5 @@ impl Query {
     /// The rows that earlier pages have. Git takes a 32-bit number.
     pub(crate) fn skip(&self) -> usize {
         self.get::<u32>("skip").map_or(0, |skip| skip.min(1 << 30) as usize)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    proptest::proptest! {
-        #[test]
-        fn any_bytes_survive_an_address(bytes: Vec<u8>) {
-            let text = encode(&bytes);
-            assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || "%/-_.~".contains(c)));
-            assert_eq!(decode(&text), bytes);
-            assert_eq!(Query::of(Some(&format!("files=1&file={text}"))).bytes("file"), Some(bytes));
-        }
     }
 }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use aspen_api::{ApiError, ErrorCode};
+use aspen_console_ui::Page;
 use aspen_forge::{Repo, RepoName, Role};
 use aspen_forge_server::{ApiResult, Forge, OpenRepo, Person};
-use axum::response::{Html, IntoResponse, Response};
-use maud::Markup;
+use axum::response::{IntoResponse, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -67,9 +67,9 @@ impl Pages {
     /// Writes a page on such a thread.
     pub(crate) async fn render(
         &self,
-        write: impl FnOnce() -> Markup + Send + 'static,
+        write: impl FnOnce() -> Page + Send + 'static,
     ) -> ApiResult<Response> {
-        Ok(Html(self.compute(write).await?.into_string()).into_response())
+        Ok(self.compute(write).await?.into_response())
     }
 }
 
@@ -90,6 +90,7 @@ pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
 /// A request whose sender may read the repository.
 pub(crate) struct Visit {
     pub(crate) pages: Arc<Pages>,
+    pub(crate) console: aspen_console_ui::Visit,
     pub(crate) repo: Repo,
     pub(crate) links: Links,
     pub(crate) query: Query,
@@ -106,7 +107,7 @@ impl Visit {
         person: &Person,
         team: &str,
         name: &str,
-        query: Query,
+        console: aspen_console_ui::Visit,
         origin: String,
     ) -> ApiResult<Self> {
         let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
@@ -115,12 +116,17 @@ impl Visit {
         Ok(Self {
             repo: pages.forge.repo(&name).await?,
             links: Links::of(&name),
-            query,
+            query: Query(console.query.clone()),
+            console,
             origin,
             now_ms: pages.forge.site.member.wall().0,
             turn: Some(turn(&pages.builders).await?),
             pages,
         })
+    }
+
+    pub(crate) fn may_write(&self) -> bool {
+        self.console.person.require(&self.repo.name.needs(Role::Write)).is_ok()
     }
 
     pub(crate) fn forge(&self) -> &Arc<Forge> {
@@ -142,7 +148,7 @@ impl Visit {
     /// See [`Pages::render`].
     pub(crate) async fn render(
         self,
-        write: impl FnOnce(&Self) -> Markup + Send + 'static,
+        write: impl FnOnce(&Self) -> Page + Send + 'static,
     ) -> ApiResult<Response> {
         self.pages.clone().render(move || write(&self)).await
     }

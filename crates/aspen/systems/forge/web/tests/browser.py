@@ -11,12 +11,12 @@ import sys
 CHECK = """(() => {
   const all = [...document.querySelectorAll('*')], problems = [];
   if (document.contentType == 'text/html') {
-    if (!document.querySelector('main') || !document.querySelector('footer')) problems.push('incomplete');
+    if (!document.querySelector('main') || !document.querySelector('.terminal')) problems.push('incomplete');
     if (getComputedStyle(document.body).margin != '0px') problems.push('no style sheet');
     if (document.documentElement.scrollWidth > 375) problems.push('wider than a phone');
   }
   for (const element of all) {
-    if (/^(script|iframe|object|embed|form|base)$/.test(element.localName)) problems.push(element.outerHTML);
+    if (element.matches('script:not([integrity]), iframe, object, embed, main form, base')) problems.push(element.outerHTML);
     if (element.getAttributeNames().some(name => name.startsWith('on'))) problems.push(element.outerHTML);
   }
   for (const image of document.images) if (!image.naturalWidth) problems.push('broken image ' + image.src);

@@ -22,9 +22,12 @@ impl UserRole {
         let texts = match self {
             Self::Admin => "admin",
             Self::Developer => {
-                "full: log-full: daemon: job: repo-write: doc-admin: pipelines publish: subscribe: consume: serve: call: policy:developer"
+                "full: log-full: daemon: job: repo-write: doc-admin: nix-read: volume-write: pipelines \
+                 publish: subscribe: consume: serve: call: policy:developer"
             }
-            Self::Viewer => "read: log-read: repo-read: doc-read: subscribe: policy:viewer",
+            Self::Viewer => {
+                "read: log-read: repo-read: doc-read: nix-read: volume-read: subscribe: policy:viewer"
+            }
         };
         texts.split(' ').map(|text| text.parse().expect("a test reads each role")).collect()
     }

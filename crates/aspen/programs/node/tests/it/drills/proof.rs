@@ -40,7 +40,7 @@ fn every_system_has_a_probe() {
         assert!(!probes.is_empty(), "add {}/probe.sh: see docs/design/drills.md", folder.display());
         for probe in probes {
             assert!(probe.has("write"), "the probe {} has no function `write`", probe.name);
-            let stores_nothing = ["proxy", "roster"].contains(&probe.name.as_str());
+            let stores_nothing = ["console", "proxy", "roster"].contains(&probe.name.as_str());
             assert!(probe.has("check") || stores_nothing, "{} has no `check`", probe.name);
         }
     }

@@ -3,6 +3,7 @@
 //! Invariant: the page says so wherever it leaves out a file or a line, since reviewers approve what they see.
 
 use aspen_api::ApiError;
+use aspen_console_ui::hidden;
 use aspen_forge::Oid;
 use aspen_forge_server::{ApiResult, Diff, FileDiff, Git, Hunk, Preview};
 use maud::{Markup, html};
@@ -31,6 +32,8 @@ pub(crate) struct Changes {
     is_preview: bool,
     /// Whether the address asks for one file, with `?file=PATH`.
     is_one_file: bool,
+    /// Whether the numbers of lines are buttons for comments.
+    takes_comments: bool,
 }
 
 impl Changes {
@@ -44,12 +47,20 @@ impl Changes {
         let paths = paths.iter().flatten().map(Vec::as_slice).filter(|path| is_plain_path(path));
         let paths: Vec<_> = paths.collect();
         let output = Diff::read(git, (old, new), &paths, bounded).await?;
-        Ok(Self { output, old, new, is_preview: false, is_one_file: !paths.is_empty() })
+        Ok(Self {
+            output,
+            old,
+            new,
+            is_preview: false,
+            is_one_file: !paths.is_empty(),
+            takes_comments: false,
+        })
     }
 
     /// What the merge of a patch with this head changes.
     pub(crate) async fn of_merge(visit: &Visit, preview: &Preview, head: Oid) -> ApiResult<Self> {
         let changes = Self::read(visit, &preview.git, Some(preview.onto), preview.result).await?;
+        let changes = Self { takes_comments: visit.may_write(), ..changes };
         Ok(if preview.is_computed() {
             Self { new: head, is_preview: true, ..changes }
         } else {
@@ -70,7 +81,13 @@ impl Changes {
             let fits = file.is_whole && lines <= lines_left.min(MAX_INLINE_DIFF_LINES);
             let shown = if fits || self.is_one_file { lines.min(lines_left) } else { 0 };
             lines_left -= shown;
-            let table = table(file, shown, &mut highlighter, comments);
+            let table = table(
+                file,
+                self.takes_comments.then_some(index),
+                shown,
+                &mut highlighter,
+                comments,
+            );
             let is_cut = shown < lines || !file.is_whole;
             unshown.extend((is_cut || warning(file).is_some()).then_some((index, file.path)));
             sections.push(self.section(visit, (index, file), table, is_cut));
@@ -133,9 +150,13 @@ impl Changes {
                     }
                     small { (status(file)) }
                     (file_amounts(file))
-                    a href=(visit.links.at("tree", &commit.to_string(), file.path)) { "View" }
                 }
+                a.view href=(visit.links.at("tree", &commit.to_string(), file.path)) { "View" }
                 @if let Some(text) = warning(file) { (notice(html! { b { "Warning:" } " this file " (text) "." })) }
+                @if self.takes_comments { form id={ "R" (index) } {
+                    (hidden("path", file.path))
+                    @if self.is_one_file { (hidden("file", file.path)) (hidden("from", file.old_path.unwrap_or(file.path))) }
+                } }
                 (table)
                 @if is_cut && self.is_one_file {
                     (notice(html! { "The rest of this diff is too long to show." }))
@@ -195,6 +216,7 @@ fn file_amounts(file: &FileDiff<'_>) -> Markup {
 /// The first rows of a file's diff. The header of a hunk is a row too.
 fn table(
     file: &FileDiff<'_>,
+    form: Option<usize>,
     mut rows: usize,
     highlighter: &mut Highlighter,
     comments: &mut Comments<'_>,
@@ -214,13 +236,14 @@ fn table(
                 own.map(|line| String::from_utf8_lossy(&line[1..]) + end(line)).collect();
             highlighter.lines(&text, language)
         });
-        bodies.push(body(hunk, lines, sides, &mut |number| comments(file.path, number)));
+        bodies.push(body(hunk, form, lines, sides, &mut |number| comments(file.path, number)));
     }
     html! { @if !bodies.is_empty() { table.code { @for body in bodies { (body) } } } }
 }
 
 fn body(
     hunk: &Hunk<'_>,
+    form: Option<usize>,
     lines: &[&[u8]],
     sides: [Vec<Markup>; 2],
     comments: &mut dyn FnMut(u32) -> Option<Markup>,
@@ -239,7 +262,14 @@ fn body(
                 _ => (Some("hunk"), None, None),
             };
             tr class=[class] {
-                @for side in [&old, &new] { th { @if let Some((number, _)) = side { (number) } } }
+                th { @if let Some((number, _)) = &old { (number) } }
+                th { @match (&new, form) {
+                    (Some((number, _)), Some(form)) => {
+                        button form={ "R" (form) } name="line" value=(number) aria-label={ "Comment on line " (number) } { (number) }
+                    }
+                    (Some((number, _)), None) => (number),
+                    (None, _) => {}
+                } }
                 td { @match new.as_ref().or(old.as_ref()) {
                     Some((_, code)) => (code),
                     None => "No newline at the end of the file",

@@ -7,7 +7,7 @@ use net_console::{Number, size};
 
 use super::raw::image_type;
 use crate::code::{Highlighter, Language};
-use crate::layout::{Tab, commands, notice, skip_pager};
+use crate::layout::{Page, Tab, commands, notice, skip_pager};
 use crate::limits::{
     FOLDER_ENTRIES_PER_PAGE, MAX_MARKDOWN_BYTES, MAX_SHOWN_FILE_BYTES, MAX_SHOWN_LINES,
 };
@@ -29,7 +29,7 @@ pub(crate) async fn show(mut visit: Visit, words: &[&str]) -> ApiResult<Response
 }
 
 /// The page of a repository whose default branch does not exist.
-pub(crate) fn empty(visit: &Visit) -> Markup {
+pub(crate) fn empty(visit: &Visit) -> Page {
     let branch = visit.repo.settings.default_branch.as_str();
     let main = html! {
         div.blank {
@@ -179,7 +179,7 @@ fn row(folder: &str, entry: &Entry) -> Markup {
     html! { li class=(class) { a href=(link) { (visible(&entry.name)) } small { (note) } } }
 }
 
-fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Markup {
+fn file(visit: &Visit, place: &Location, entry: &Entry, content: &Start) -> Page {
     let (links, text) = (&visit.links, String::from_utf8_lossy(&content.bytes));
     let raw = links.at("raw", &place.revision, &place.path);
     let is_text = entry.kind == Kind::File && !read::is_binary(&content.bytes);
@@ -231,7 +231,7 @@ fn source(path: &[u8], text: &str, is_cut: bool, raw: &str) -> Markup {
     let end: usize = text.split_inclusive('\n').take(MAX_SHOWN_LINES).map(str::len).sum();
     let lines = Highlighter::default().lines(&text[..end], Language::of(path, text));
     html! {
-        div.scroll { table.code { tbody {
+        div.scroll tabindex="0" { table.code { tbody {
             @for (number, line) in (1_u32..).zip(lines) {
                 tr id={ "L" (number) } { th { a href={ "#L" (number) } { (number) } } td { (line) } }
             }

@@ -75,9 +75,11 @@ pub(crate) async fn log(visit: Visit, number: u64, word: &str) -> ApiResult<Resp
             }
             a.button href=(job_link(&visit, number, "text", &job)) { "Raw" }
         }
-        div.box { div.log { pre { (PreEscaped(GAP)) } } (PreEscaped(GAP)) }
+        div.box { div.log tabindex="0" { pre { (PreEscaped(GAP)) } } (PreEscaped(GAP)) }
     };
-    let page = visit.frame(Tab::Runs, &format!("{} · Run {number}", job.name), main).0;
+    let page = visit.frame(Tab::Runs, &format!("{} · Run {number}", job.name), main);
+    let page = page.command(["ci", "logs", &format!("{}/{number}", visit.repo.name), "--follow"]);
+    let (headers, page) = page.framed(&visit.console.person, url::ROOT);
     let mut parts = page.split(GAP).map(str::to_owned);
     let [start, middle, end] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let deadline = Instant::now() + LIVE_LOG_TIME;
@@ -94,7 +96,7 @@ pub(crate) async fn log(visit: Visit, number: u64, word: &str) -> ApiResult<Resp
     });
     let body = stream::iter([start]).chain(rest).map(Ok::<_, Infallible>);
     // The header tells proxies such as nginx to pass each piece on at once.
-    Ok(([("x-accel-buffering", "no")], Html(Body::from_stream(body))).into_response())
+    Ok((headers, [("x-accel-buffering", "no")], Html(Body::from_stream(body))).into_response())
 }
 
 enum Next {

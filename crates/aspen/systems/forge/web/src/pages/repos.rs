@@ -6,7 +6,7 @@ use aspen_forge_server::{ApiResult, Person};
 use axum::response::Response;
 use maud::{Markup, html};
 
-use crate::layout::{commands, document, pager};
+use crate::layout::{Page, commands, pager};
 use crate::text::{visible, when};
 use crate::url::{Links, Query};
 use crate::visit::{Pages, not_found};
@@ -28,8 +28,8 @@ pub(crate) async fn list(
     let write = move || {
         let main = html! {
             @if list.repos.is_empty() {
-                div.blank {
-                    h1 { "No repositories yet" }
+                div.card.begin {
+                    h2 { "No repositories yet" }
                     p { "This page lists the repositories that you may read. To create one:" }
                     (commands(&[
                         format!("aspen-cli repo create {example}"),
@@ -38,13 +38,14 @@ pub(crate) async fn list(
                     ]))
                 }
             } @else {
-                h1 { (team.as_deref().unwrap_or("Repositories")) }
                 ul.box.rows { @for repo in &list.repos { (row(repo, now_ms)) } }
             }
             (pager(None, list.after.map(|name| format!("?after={name}"))))
         };
-        let trail = html! { @if let Some(team) = &team { i { "/" } b { (team) } } };
-        document(team.as_deref().unwrap_or("Repositories"), trail, html! {}, main)
+        let page = team.map_or(Page::new("Repositories"), |team| {
+            Page::new(team).under("Repositories", crate::url::ROOT)
+        });
+        page.command(["repo", "ls"]).content(html! { div.forge { (main) } })
     };
     pages.render(write).await
 }

@@ -12,7 +12,8 @@ use super::changes::{Changes, failure};
 use super::history::{self, id};
 use super::reviews::badge;
 use super::runs;
-use crate::layout::{Tab, commands};
+use crate::actions::{comment_form, line_form, review_form, state_button};
+use crate::layout::{Page, Tab};
 use crate::limits::{MAX_SHOWN_PATCH_COMMITS, MAX_SHOWN_PATCH_RUNS};
 use crate::markdown::{Markdown, Style};
 use crate::read::{self, Log, is_plain_path};
@@ -24,9 +25,8 @@ pub(crate) async fn issue(visit: Visit, number: u64) -> ApiResult<Response> {
     let write = move |visit: &Visit| {
         let branch = visit.repo.settings.default_branch.as_str();
         let mut talk = Conversation::new(visit, &review, branch);
-        let main =
-            html! { (heading(visit, &review.summary)) (talk.timeline()) (actions(visit, &review)) };
-        visit.frame(Tab::Issues, &format!("{} #{number}", review.summary.title), main)
+        let main = html! { (heading(visit, &review.summary)) (talk.timeline()) };
+        frame(visit, &review, main)
     };
     visit.render(write).await
 }
@@ -42,8 +42,12 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> 
         let log =
             Log { without: Some(preview.onto), ..Log::of(patch.head, MAX_SHOWN_PATCH_COMMITS) };
         let changes = Changes::of_merge(&visit, preview, patch.head);
-        tokio::try_join!(read::log(&open.git, log), changes, shifted(&review, &patch, preview))
-            .map(Some)
+        tokio::try_join!(
+            read::log(&open.git, log),
+            changes,
+            shifted(&visit, &review, &patch, preview)
+        )
+        .map(Some)
     };
     let obstacles = async {
         let preview = preview.as_ref().map_err(Clone::clone)?;
@@ -60,6 +64,11 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> 
         let mut talk = Conversation::new(visit, &review, &head);
         if let Ok(Some((.., shifted))) = &work {
             talk.threads.retain(|(path, _), _| !shifted.contains(path));
+            talk.reply = chosen_line(visit).map(|(path, line)| {
+                let known = (!shifted.contains(path.as_bytes())).then_some(line);
+                let form = line_form(&visit.links, &review.summary, path.as_bytes(), known);
+                ((path.into_bytes(), line), form)
+            });
         }
         let work = html! {
             @match &work {
@@ -78,22 +87,38 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> 
         let main = html! {
             (heading(visit, &review.summary))
             (talk.timeline())
-            @if review.summary.state == State::Open { (verdict(visit, &patch, &obstacles)) }
+            @if review.summary.state == State::Open {
+                (verdict(visit, &patch, &obstacles))
+                @let is_ready = obstacles.as_ref().is_ok_and(Vec::is_empty);
+                @if visit.may_write() { (review_form(&visit.links, &review.summary, &patch, is_ready)) }
+            }
             @match &runs {
                 Ok(list) if list.runs.is_empty() => {}
                 Ok(list) => { h2 { "Runs" } (runs::rows(visit, &list.runs)) }
                 Err(error) => p.box.notice { "Cannot list the runs: " (error.message) "." },
             }
             (work)
-            (actions(visit, &review))
         };
-        visit.frame(Tab::Patches, &format!("{} #{number}", review.summary.title), main)
+        frame(visit, &review, main)
     };
     visit.render(write).await
 }
 
+/// The line of the diff that the person wants to comment on.
+fn chosen_line(visit: &Visit) -> Option<(String, u32)> {
+    let is_valid =
+        |path: &String| is_plain_path(path.as_bytes()) && !path.contains(char::is_control);
+    visit
+        .query
+        .get("path")
+        .filter(is_valid)
+        .zip(visit.query.get("line"))
+        .filter(|_| visit.may_write())
+}
+
 /// The files with comments that the merge leaves other than the head has them. Their lines have other numbers.
 async fn shifted(
+    visit: &Visit,
     review: &Review,
     patch: &Patch,
     preview: &Preview,
@@ -102,7 +127,8 @@ async fn shifted(
         Action::Comment { line: Some(line), .. } if line.commit == patch.head => Some(&line.path),
         _ => None,
     });
-    let paths: BTreeSet<_> = paths.collect();
+    let chosen = chosen_line(visit).map(|(path, _)| path);
+    let paths: BTreeSet<_> = paths.chain(&chosen).collect();
     if paths.is_empty() || preview.result == patch.head {
         return Ok(BTreeSet::new());
     }
@@ -119,7 +145,7 @@ async fn shifted(
 fn heading(visit: &Visit, review: &Summary) -> Markup {
     html! {
         h1 { (visible(&review.title)) " " span.soft { "#" (review.number) } }
-        p.bar {
+        div.bar {
             (badge(review.state))
             span.grow.soft {
                 b { (review.author) } " opened this " (review.kind().name()) " " (when(review.created_ms, visit.now_ms))
@@ -129,6 +155,7 @@ fn heading(visit: &Visit, review: &Summary) -> Markup {
                 }
             }
             @if review.patch.is_some() { a.button href="#changes" { "Go to the diff" } }
+            @if visit.may_write() { (state_button(&visit.links, review)) }
         }
     }
 }
@@ -138,7 +165,7 @@ fn verdict(visit: &Visit, patch: &Patch, obstacles: &ApiResult<Vec<Remark>>) -> 
     let [names, lapsed] = [false, true]
         .map(|is_lapsed| Vec::from_iter(patch.approvers(is_lapsed).map(Holder::as_str)));
     html! {
-        p.box.verdict {
+        p.box.readiness {
             @if names.is_empty() { "Commit " (id(visit, patch.head)) " has no approvals." }
             @else { b.good { "✓ " (names.join(", ")) } " approved commit " (id(visit, patch.head)) "." }
             @if !lapsed.is_empty() {
@@ -155,31 +182,30 @@ fn verdict(visit: &Visit, patch: &Patch, obstacles: &ApiResult<Vec<Remark>>) -> 
     }
 }
 
-/// The commands that change a review. The commands for a patch name the commit that the page shows.
-fn actions(visit: &Visit, whole: &Review) -> Markup {
-    let review = &whole.summary;
-    let (kind, repo, number) = (review.kind().name(), &visit.repo.name, review.number);
-    let command =
-        |verb: &str, rest: &str| format!("aspen-cli {kind} {verb} {number}{rest} --repo {repo}");
-    let mut lines = vec![command("comment", " 'Text'")];
+/// Adds the form for a comment, and the commands. The commands for a patch name the commit that the page shows.
+fn frame(visit: &Visit, whole: &Review, main: Markup) -> Page {
+    let (review, number) = (&whole.summary, whole.summary.number.to_string());
+    let with = |page: Page, verb: &str, rest: &[&str]| {
+        page.command(
+            [&[review.kind().name(), verb, &number], rest, &["--repo", visit.repo.name.as_str()]]
+                .concat(),
+        )
+    };
+    let main = html! { (main) @if visit.may_write() { (comment_form(&visit.links, review)) } };
+    let tab = if review.patch.is_some() { Tab::Patches } else { Tab::Issues };
+    let page =
+        with(visit.frame(tab, &format!("{} #{number}", review.title), main), "comment", &["Text"]);
     match (review.state, &review.patch) {
         (State::Open, Some(patch)) => {
-            let commit = format!(" --commit {}", patch.head);
-            let base = match whole.was_retargeted() {
-                true => format!(" --base '{}'", patch.base.as_str().replace('\'', r"'\''")),
-                false => String::new(),
-            };
-            lines.extend([
-                command("checkout", ""),
-                command("approve", &format!("{commit}{base}")),
-                command("merge", &commit),
-            ]);
+            let head = patch.head.to_string();
+            let seen = ["--commit", &head, "--base", patch.base.as_str()];
+            let approved = if whole.was_retargeted() { &seen } else { &seen[..2] };
+            with(with(with(page, "checkout", &[]), "approve", approved), "merge", &seen[..2])
         }
-        (State::Open, None) => lines.push(command("close", "")),
-        (State::Closed, _) => lines.push(command("reopen", "")),
-        (State::Merged, _) => {}
+        (State::Open, None) => with(page, "close", &[]),
+        (State::Closed, _) => with(page, "reopen", &[]),
+        (State::Merged, _) => page,
     }
-    html! { h2 { "Reply from a terminal" } (commands(&lines)) }
 }
 
 /// The comments and events of a review. Each comment is shown once: in the diff if its line is there.
@@ -190,6 +216,8 @@ struct Conversation<'a> {
     /// The comments on each line of the patch's head, with their places in the timeline.
     threads: BTreeMap<(Vec<u8>, u32), Thread<'a>>,
     in_diff: BTreeSet<usize>,
+    /// The form for a new comment, with its line.
+    reply: Option<((Vec<u8>, u32), Markup)>,
 }
 
 impl<'a> Conversation<'a> {
@@ -207,15 +235,20 @@ impl<'a> Conversation<'a> {
             }
         }
         let markdown = Markdown::new(&visit.links, revision, b"", Style::Comment);
-        Self { visit, review, markdown, threads, in_diff: BTreeSet::new() }
+        Self { visit, review, markdown, threads, in_diff: BTreeSet::new(), reply: None }
     }
 
     fn thread(&mut self, path: &[u8], line: u32) -> Option<Markup> {
-        let thread = self.threads.remove(&(path.to_vec(), line))?;
+        let place = (path.to_vec(), line);
+        let (thread, reply) = (
+            self.threads.remove(&place).unwrap_or_default(),
+            self.reply.take_if(|reply| reply.0 == place),
+        );
         self.in_diff.extend(thread.iter().map(|(index, ..)| index));
-        Some(
-            html! { @for (index, entry, text) in thread { (self.comment(index, entry, text, None)) } },
-        )
+        (!thread.is_empty() || reply.is_some()).then(|| html! {
+            @for (index, entry, text) in thread { (self.comment(index, entry, text, None)) }
+            @if let Some((_, form)) = reply { (form) }
+})
     }
 
     fn comment(&mut self, index: usize, entry: &Entry, text: &str, line: Option<&Line>) -> Markup {

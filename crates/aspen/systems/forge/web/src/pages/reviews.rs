@@ -6,7 +6,8 @@ use aspen_forge_server::ApiResult;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use crate::layout::{Tab, commands, pager};
+use crate::actions::issue_form;
+use crate::layout::{Tab, pager};
 use crate::limits::ROWS_PER_PAGE;
 use crate::text::{count, visible, when};
 use crate::visit::Visit;
@@ -19,21 +20,17 @@ const FILTERS: [(&str, &str, Option<State>); 4] = [
 ];
 
 pub(crate) async fn issues(visit: Visit) -> ApiResult<Response> {
-    let how = format!("aspen-cli issue create 'Title' --repo {}", visit.repo.name);
-    list(visit, ReviewKind::Issue, (Tab::Issues, "Issues"), how).await
+    list(visit, ReviewKind::Issue, (Tab::Issues, "Issues")).await
 }
 
 pub(crate) async fn patches(visit: Visit) -> ApiResult<Response> {
-    let how = "git push -o patch='Title' origin BRANCH".to_owned();
-    list(visit, ReviewKind::Patch, (Tab::Patches, "Patches"), how).await
+    list(visit, ReviewKind::Patch, (Tab::Patches, "Patches")).await
 }
 
-/// `how` is the command that opens a review.
 async fn list(
     visit: Visit,
     kind: ReviewKind,
     (tab, title): (Tab, &'static str),
-    how: String,
 ) -> ApiResult<Response> {
     let wanted = visit.query.get::<String>("state").unwrap_or_default();
     let (filter, _, state) = FILTERS.into_iter().find(|own| own.0 == wanted).unwrap_or(FILTERS[0]);
@@ -43,7 +40,7 @@ async fn list(
     let write = move |visit: &Visit| {
         let page = title.to_lowercase();
         let main = html! {
-            nav.bar.filter {
+            nav.bar.filter aria-label="State" {
                 @for (word, name, state) in FILTERS {
                     @if kind == ReviewKind::Patch || state != Some(State::Merged) {
                         a href={ "?state=" (word) } aria-current=[(word == filter).then_some("page")] { (name) }
@@ -55,10 +52,16 @@ async fn list(
                 @if list.reviews.is_empty() { li.empty { "No " @if state.is_some() { (filter) " " } (page) "." } }
             }
             (pager(None, list.before.map(|before| format!("?state={filter}&before={before}"))))
-            h2 { "Open a new " (kind.name()) }
-            (commands(&[how]))
+            @if kind == ReviewKind::Issue && visit.may_write() { (issue_form(&visit.links)) }
         };
-        visit.frame(tab, title, main)
+        let repo = visit.repo.name.as_str();
+        let page = visit.frame(tab, title, main).command([kind.name(), "ls", "--repo", repo]);
+        match kind {
+            ReviewKind::Issue => page.command(["issue", "create", "Title", "--repo", repo]),
+            ReviewKind::Patch => {
+                page.program("git", ["push", "-o", "patch=Title", "origin", "BRANCH"])
+            }
+        }
     };
     visit.render(write).await
 }

@@ -1,24 +1,19 @@
 //! The runs of a repository's pipeline, and one run with its stages and jobs.
 
-use aspen_ci::requests::{GetRun, ListRuns, RunList};
+use aspen_ci::requests::{GetRun, ListRuns, RepeatRun, RunList};
 use aspen_ci::{JobState, Run, RunJob, RunStatus, RunSummary};
+use aspen_console_ui::button;
 use aspen_forge_server::{ApiResult, PIPELINE_FILE};
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use maud::{Markup, html};
 use net_console::{age, size};
 
 use super::history::id;
 use crate::layout::{Tab, commands, pager};
-use crate::limits::{ROWS_PER_PAGE, RUN_PAGE_REFRESH_SECONDS};
+use crate::limits::ROWS_PER_PAGE;
 use crate::text::{visible, when};
 use crate::url::encode;
 use crate::visit::Visit;
-
-/// Has the browser load a page again, while the page shows work that is not finished.
-fn refreshed(response: Response, is_final: bool) -> Response {
-    ((!is_final).then_some([(header::REFRESH, RUN_PAGE_REFRESH_SECONDS)]), response).into_response()
-}
 
 /// The newest runs: of one patch, or of all refs.
 pub(crate) async fn newest(
@@ -42,7 +37,6 @@ pub(crate) async fn read(visit: &Visit, number: u64) -> ApiResult<Run> {
 
 pub(crate) async fn list(visit: Visit) -> ApiResult<Response> {
     let list = newest(&visit, None, visit.query.get("before"), ROWS_PER_PAGE).await?;
-    let is_final = list.runs.iter().all(|run| run.status.is_final());
     let write = move |visit: &Visit| {
         let main = html! {
             @if list.runs.is_empty() {
@@ -56,9 +50,14 @@ pub(crate) async fn list(visit: Visit) -> ApiResult<Response> {
             }
             (pager(None, list.before.map(|before| format!("?before={before}"))))
         };
-        visit.frame(Tab::Runs, "Runs", main)
+        visit.frame(Tab::Runs, "Runs", html! { div #runs data-live { (main) } }).command([
+            "ci",
+            "runs",
+            "--repo",
+            visit.repo.name.as_str(),
+        ])
     };
-    Ok(refreshed(visit.render(write).await?, is_final))
+    visit.render(write).await
 }
 
 const EXAMPLE: &str = r#"{
@@ -117,12 +116,21 @@ pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
     let is_final = run.summary.status.is_final();
     let write = move |visit: &Visit| {
         let summary = &run.summary;
+        let (verb, label, is_allowed) = match is_final {
+            true => (
+                "rerun",
+                "Rerun",
+                visit.console.may(&RepeatRun { repo: visit.repo.name.clone(), number }),
+            ),
+            false => ("cancel", "Cancel", visit.may_write()),
+        };
         let main = html! {
             h1 { (title(summary)) " " span.soft { "run " (number) } }
-            p.bar {
+            div.bar {
                 (run_badge(summary.status))
                 span.grow.soft { (cause(visit, summary)) }
                 small { (duration(summary.started_ms, summary.finished_ms, visit.now_ms)) }
+                @if is_allowed { (button(&visit.links.page(format_args!("runs/{number}/{verb}")), &[], label)) }
             }
             @if let Some(note) = &summary.note { p.box.notice { (visible(note)) } }
             @if !run.errors.is_empty() {
@@ -135,15 +143,17 @@ pub(crate) async fn show(visit: Visit, number: u64) -> ApiResult<Response> {
                     ul.rows { @for job in jobs { (job_row(visit, number, job)) } }
                 }
             }
-            h2 { "From a terminal" }
-            (commands(&[
-                format!("aspen-cli ci logs {}{}", summary.id(), if is_final { "" } else { " --follow" }),
-                format!("aspen-cli ci {} {}", if is_final { "rerun" } else { "cancel" }, summary.id()),
-            ]))
         };
-        visit.frame(Tab::Runs, &format!("Run {number}: {}", summary.status.name()), main)
+        let (id, main) = (
+            format!("{}/{number}", visit.repo.name),
+            html! { div #run data-live[!is_final] { (main) } },
+        );
+        visit
+            .frame(Tab::Runs, &format!("Run {number}"), main)
+            .command(["ci", "logs", &id, "--follow"])
+            .command(["ci", verb, &id])
     };
-    Ok(refreshed(visit.render(write).await?, is_final))
+    visit.render(write).await
 }
 
 /// The page `log`, `text` or `artifact` of a job.

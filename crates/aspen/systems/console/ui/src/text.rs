@@ -2,31 +2,41 @@
 
 use std::borrow::Cow;
 
-pub(crate) use aspen_forge::visible;
+pub use aspen_forge::visible;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use net_console::Number;
 
 /// A text of several lines, each made [`visible`].
-pub(crate) fn visible_lines(text: &str) -> String {
+pub fn visible_lines(text: &str) -> String {
     text.lines().map(visible).collect::<Vec<_>>().join("\n")
 }
 
 /// A word of a shell command.
-pub(crate) fn shell_word(word: &str) -> Cow<'_, str> {
-    match word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+pub fn shell_word(word: &str) -> Cow<'_, str> {
+    match !word.is_empty()
+        && word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c))
+    {
         true => word.into(),
-        false => format!("'{}'", visible(word).replace('\'', "'\\''")).into(),
+        // A copy of the escaped text must name the same thing.
+        false if visible(word) != word => {
+            let byte = |byte: u8| match byte.is_ascii_alphanumeric() {
+                true => char::from(byte).to_string(),
+                false => format!("\\x{byte:02x}"),
+            };
+            format!("$'{}'", word.bytes().map(byte).collect::<String>()).into()
+        }
+        false => format!("'{}'", word.replace('\'', "'\\''")).into(),
     }
 }
 
 /// Such as `1 file` or `2,000 files`.
-pub(crate) fn count(count: u64, noun: &str) -> String {
+pub fn count(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", Number(count), if count == 1 { "" } else { "s" })
 }
 
 /// Such as `3 days ago`, or the date after a month. The tooltip has the exact time.
-pub(crate) fn when(time_ms: u64, now_ms: u64) -> Markup {
+pub fn when(time_ms: u64, now_ms: u64) -> Markup {
     let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let Some(time) = time else { return html! { "at an invalid date" } };
     let ago = |amount, unit| format!("{} ago", count(amount, unit));

@@ -1,0 +1,51 @@
+//! The requests of the web console. Its pages send the requests of other systems, so it has few of its own.
+
+pub mod limits;
+mod overview;
+
+use aspen_api::{Kind, Needs, SecretText, record, request};
+pub use overview::{History, MemberReport, Overview, Point, RoundTrip, Timeline};
+
+/// The family of these requests.
+pub const FAMILY: u16 = 810;
+
+record! {
+    /// The answer to [`CreateConsoleLink`].
+    pub struct ConsoleLink {
+        /// The part of the link after the member's address, such as `login?code=..`.
+        pub path: SecretText,
+        /// For how long it works, in milliseconds.
+        pub ttl_ms: u64,
+        /// Whether the cluster could not store it. It then works only at this member, and more than once.
+        pub is_local: bool,
+    }
+}
+
+request! {
+    /// Asks a member for a link that logs a browser in with the caller's token, once.
+    pub struct CreateConsoleLink {}
+    number: FAMILY, 0;
+    reply: ConsoleLink;
+    kind: |_| Kind::Node;
+    needs: |_| Needs::AnyToken;
+
+    /// Asks a member for its latest look at all members. Unlike `GetStatus`, it waits for no silent member.
+    pub struct GetOverview {
+        /// Whether the status names locks, queues, services, plugins and jobs.
+        pub has_names: bool,
+    }
+    number: FAMILY, 1;
+    reply: Overview;
+    kind: |_| Kind::Local;
+    needs: |it| match it.has_names {
+        true => Needs::Admin("list locks, queues and services"),
+        false => Needs::AnyToken,
+    };
+
+    /// Asks a member for its zone, its round trips and its history.
+    pub struct GetMemberReport {}
+    number: FAMILY, 2;
+    reply: MemberReport;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::AnyToken;
+}

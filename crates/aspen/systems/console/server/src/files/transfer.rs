@@ -1,0 +1,105 @@
+//! Uploads and downloads, as streams within a budget of memory.
+//!
+//! Invariant: a file gets its name only if its whole body has come, and the token is still valid then.
+
+use std::io;
+use std::sync::{Arc, LazyLock};
+
+use aspen_api::{ApiError, ErrorCode, invalid};
+use aspen_blobs::{BlobsError, Rights};
+use aspen_console_ui::{Answer, Person, Visit, done, download};
+use aspen_transfers::{Incoming, Outgoing, Reservation, Transfer, Transfers};
+use axum::Extension;
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::try_join;
+use net_blobs::{BlobError, BlobHash, KeepOptions, Part};
+use net_door::Client;
+use tokio::sync::mpsc::Sender;
+
+use super::{check_name, file_link, info};
+use crate::limits::TRANSFER_MIB;
+use crate::mesh::{blobs, failed};
+
+static TRANSFERS: LazyLock<Arc<Transfers>> =
+    LazyLock::new(|| Arc::new(Transfers::new(TRANSFER_MIB)));
+
+fn transfer(client: Client) -> Transfer {
+    Transfer { all: TRANSFERS.clone(), client: Some(client) }
+}
+
+fn unavailable(error: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::ServiceUnavailable, error.to_string())
+}
+
+pub(super) async fn send(visit: Visit, Extension(client): Extension<Client>) -> Answer {
+    send_blob(&visit, client, visit.query.required("hash")?, &visit.query.bytes("name")).await
+}
+
+/// Answers with a blob, if the person may read blobs.
+pub(crate) async fn send_blob(
+    visit: &Visit,
+    client: Client,
+    hash: BlobHash,
+    name: &[u8],
+) -> Answer {
+    let (blobs, blob) = (blobs(visit, Rights::Read)?, info(visit, hash).await?);
+    if blob.is_folder {
+        return Err(failed(BlobError::IsFolder(hash)).into());
+    }
+    let memory = transfer(client).download(blob.bytes).await.map_err(unavailable)?;
+    let (_, is_node) = blobs.piece(hash, hash).await.map_err(failed)?;
+    let bytes = Outgoing::start(
+        &blobs,
+        Part { hash, bytes: blob.bytes, is_node },
+        0..blob.bytes,
+        Some(memory),
+    )
+    .await;
+    download(name, blob.bytes, Body::from_stream(bytes.map_err(unavailable)?))
+}
+
+async fn pass_on(
+    body: Body,
+    to: Sender<io::Result<Bytes>>,
+    memory: &mut Reservation,
+) -> Result<(), BlobsError> {
+    let mut body = body.into_data_stream();
+    while let Some(piece) = memory.wait(body.next()).await.map_err(unavailable)? {
+        let piece = piece.map_err(|_| invalid("the upload was cut off. Try again"))?;
+        memory.moved(piece.len());
+        to.send(Ok(piece)).await.map_err(|_| unavailable("the member has ended the upload"))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn receive(
+    visit: Visit,
+    Extension(client): Extension<Client>,
+    body: Body,
+) -> Answer {
+    let blobs = blobs(&visit, Rights::Write)?.with_room().await;
+    let name: String = visit
+        .query
+        .optional("name")?
+        .ok_or_else(|| invalid("uploads need JavaScript. Use: aspen-cli blob put FILE"))?;
+    check_name(&visit, &name)?;
+    let mut memory =
+        transfer(client).upload(body.size_hint().exact()).await.map_err(unavailable)?;
+    let (sender, reader) = Incoming::channel();
+    let store = async {
+        let (data, ()) =
+            try_join(async { Ok(blobs.send(reader).await?) }, pass_on(body, sender, &mut memory))
+                .await?;
+        Person::of(&visit.site, visit.person.token().cloned()).await?;
+        // A member may lower the copies of an existing name, but an upload must not. Three are usual.
+        let copies = blobs.info(data.hash).await?.and_then(|blob| blob.names.get(&name).copied());
+        let options = KeepOptions {
+            name: name.clone(),
+            replicas: copies.filter(|copies| *copies > 3).unwrap_or(0),
+        };
+        Ok::<_, BlobsError>(blobs.keep_part(data, &options).await?.hash)
+    };
+    done(&file_link("file", blobs.uploading(Box::pin(store)).await?, &name), "Uploaded.")
+}

@@ -1,0 +1,150 @@
+//! One job with its error, its data and the end of its log.
+
+use aspen_console_ui::text::{visible, visible_lines, when};
+use aspen_console_ui::{Answer, Form, Page, Stop, Visit, alert, button, done, facts, notice};
+use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, RemoveJob, RetryJob};
+use aspen_jobs::{Job, JobId, JobStatus};
+use aspen_part::Reference;
+use bytes::Bytes;
+use maud::{Markup, html};
+
+use super::{badge, job_link, list_link};
+use crate::limits::MAX_SHOWN_JOB_BYTES;
+
+fn summary(visit: &Visit, job: &Job) -> Markup {
+    let time = |ms| when(ms, visit.now_ms());
+    let is_timed = matches!(job.status, JobStatus::Scheduled | JobStatus::Retrying);
+    let wait = net_console::age(job.due_ms.saturating_sub(visit.now_ms()) / 1_000);
+    let all = [
+        ("Status", Some(badge(job))),
+        (
+            "Progress",
+            job.progress.as_ref().map(|it| html! { (it.percent) " % " (visible(&it.message)) }),
+        ),
+        ("Submitted", Some(time(job.created_ms))),
+        ("Next attempt", is_timed.then(|| html! { "in " (wait) })),
+        ("Started", job.started_ms.map(time)),
+        ("Finished", job.finished_ms.map(time)),
+        (
+            "Attempts",
+            Some(
+                html! { (job.attempts) @if job.crashes > 0 { ", " (job.crashes) " with a lost worker" } },
+            ),
+        ),
+        ("Worker", job.worker.as_ref().map(|worker| html! { (visible(worker)) })),
+        (
+            "After",
+            job.after
+                .first()
+                .map(|_| html! { @for id in &job.after { a href=(job_link(id)) { (id) } " " } }),
+        ),
+        (
+            "Tags",
+            job.options.tags.first().map(
+                |_| html! { @for tag in &job.options.tags { (visible(tag.to_string())) " " } },
+            ),
+        ),
+    ];
+    facts(all.into_iter().filter_map(|(title, value)| Some((title, value?))))
+}
+
+fn text(bytes: &[u8]) -> Markup {
+    html! { pre.box.plain { (visible_lines(&String::from_utf8_lossy(bytes))) } }
+}
+
+fn value(title: &str, bytes: &Bytes) -> Markup {
+    html! {
+        @if !bytes.is_empty() {
+            h2 { (title) }
+            @if bytes.len() > MAX_SHOWN_JOB_BYTES || Reference::of(bytes).is_some() {
+                (notice(html! { "This value is too large for the page." }))
+            } @else { (text(bytes)) }
+        }
+    }
+}
+
+fn actions(job: &Job) -> Markup {
+    let action = |path, title| button(path, &[("id", job.id.to_string().as_bytes())], title);
+    html! {
+        div #actions data-live {
+            @match job.status {
+                JobStatus::Failed | JobStatus::Cancelled => (action("/jobs/retry", "Retry")),
+                JobStatus::Scheduled | JobStatus::Retrying => (action("/jobs/retry", "Start now")),
+                _ => {}
+            }
+            " " @if job.status.is_final() { (action("/jobs/remove", "Remove")) } @else { (action("/jobs/cancel", "Cancel")) }
+        }
+    }
+}
+
+pub(super) async fn show(visit: Visit) -> Answer {
+    let id: JobId = visit.query.required("id")?;
+    let JobDetails { job, data, result, .. } =
+        visit.ask(GetJob { should_include_data: true, ..GetJob::now(id.clone()) }).await?;
+    let (name, job_type) = (id.to_string(), job.id.job_type.as_str());
+    let log = visit
+        .ask(ReadJobLog {
+            id,
+            from: job.log_bytes.saturating_sub(MAX_SHOWN_JOB_BYTES as u64),
+            wait_ms: 0,
+        })
+        .await;
+    let page =
+        Page::new(&name).under("Jobs", "/jobs").under(job_type, list_link(job_type, "", None));
+    page.actions(actions(&job)).command(["job", "show", &name]).command(["job", "logs", &name]).show(html! {
+        div #job data-live {
+            div { @if let Some(error) = &job.error { p.alert.bad { b { "Last error: " } (visible_lines(error)) } } }
+            (summary(&visit, &job)) (value("Data", &data)) (value("Result", &result))
+            h2 { "Log" }
+            @match &log {
+                Ok(log) if log.bytes.is_empty() => p.soft { "There is no output." },
+                Ok(log) => { @if log.from > 0 { (notice(html! { "This is only the end of the log." })) } (text(&log.bytes)) }
+                Err(error) => (alert(error)),
+            }
+        }
+    })
+}
+
+pub(super) async fn retry(visit: Visit, form: Form) -> Answer {
+    let job = visit.ask(RetryJob { id: form.required("id")? }).await?;
+    done(&job_link(&job.id), "The job runs again.")
+}
+
+async fn confirmed(
+    visit: &Visit,
+    form: &Form,
+    [verb, command, effect]: [&str; 3],
+) -> Result<JobId, Stop> {
+    let job = visit.ask(GetJob::now(form.required("id")?)).await?.job;
+    let name = job.id.to_string();
+    let question = Page::new(format!("{verb} {name}?"))
+        .under(&name, job_link(&job.id))
+        .command(["job", command, &name]);
+    form.confirm(
+        question,
+        html! { (summary(visit, &job)) p { (effect) } },
+        &format!("{verb} the job"),
+    )?;
+    Ok(job.id)
+}
+
+pub(super) async fn cancel(visit: Visit, form: Form) -> Answer {
+    let id = confirmed(
+        &visit,
+        &form,
+        ["Stop", "cancel", "Its worker stops it. You can retry it later."],
+    )
+    .await?;
+    done(
+        &job_link(&visit.ask(CancelJob { id, reason: None }).await?.id),
+        "The job was told to stop.",
+    )
+}
+
+pub(super) async fn remove(visit: Visit, form: Form) -> Answer {
+    let id =
+        confirmed(&visit, &form, ["Remove", "rm", "Its data, its result and its log are lost."])
+            .await?;
+    visit.ask(RemoveJob { id }).await?;
+    done("/jobs", "The job was removed.")
+}

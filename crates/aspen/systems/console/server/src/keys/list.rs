@@ -1,0 +1,134 @@
+//! The keys and folders under a prefix. A scan jumps over each folder, so the folder's size costs nothing.
+
+use aspen_api::kv::{Consistency, ScanKeys, ScanResult};
+use aspen_api::{Action, ApiError, ErrorCode, KeyRange, Prefix, Revision, invalid};
+use aspen_console_ui::limits::PAGE_ROWS;
+use aspen_console_ui::{Answer, Person, Visit, empty, link, pager, search, table};
+use bytes::Bytes;
+use maud::{Markup, html};
+
+use super::{folder_link, key_link, lifetime, value_cells, with_command};
+use crate::values::{entry, folder_of, in_folders};
+
+/// The parts of a prefix in which the person may do something.
+fn allowed(visit: &Visit, action: Action, prefix: &Prefix) -> Vec<Prefix> {
+    let Person::Holder(_, token) = &visit.person else { return vec![prefix.clone()] };
+    let common = |own: Prefix| match own.as_bytes().starts_with(prefix.as_bytes()) {
+        true => Some(own),
+        false => prefix.as_bytes().starts_with(own.as_bytes()).then(|| prefix.clone()),
+    };
+    match token.grant.is_admin() {
+        true => vec![prefix.clone()],
+        false => {
+            token.grant.capabilities().iter().filter_map(|it| common(it.scope(action)?)).collect()
+        }
+    }
+}
+
+struct Listing<'v> {
+    visit: &'v Visit,
+    prefix: &'v [u8],
+    /// No key before this one is missing.
+    from: Vec<u8>,
+    revision: Option<Revision>,
+    /// Each with its first key. One more than a page holds tells where the next page begins.
+    rows: Vec<(Vec<u8>, Markup)>,
+}
+
+impl Listing<'_> {
+    /// Only the first scan needs the leader, unless this member lags.
+    async fn scan(&mut self, range: KeyRange, limit: u32) -> Result<ScanResult, ApiError> {
+        let scan =
+            ScanKeys { limit: Some(limit), revision: self.revision, ..ScanKeys::newest(range) };
+        if self.revision.is_some()
+            && let Ok(page) =
+                self.visit.ask(ScanKeys { consistency: Consistency::Stale, ..scan.clone() }).await
+            && (page.entries.len() > 1 || !page.is_truncated())
+        {
+            return Ok(page);
+        }
+        let mut page = self.visit.ask(scan.clone()).await?;
+        // A page ends early among deleted keys, and its first key may be listed already.
+        while page.entries.len() < 2 && page.is_truncated() {
+            let more = self
+                .visit
+                .ask(ScanKeys { continuation_token: page.continuation_token, ..scan.clone() })
+                .await?;
+            page.entries.extend(more.entries);
+            page.continuation_token = more.continuation_token;
+        }
+        self.revision = Some(page.revision);
+        Ok(page)
+    }
+
+    async fn add(&mut self, range: &KeyRange) -> Result<(), ApiError> {
+        let (mut limit, shown_from) = (2, folder_of(self.prefix).len());
+        self.from = range.start().max(&self.from).to_vec();
+        while self.rows.len() <= PAGE_ROWS && range.contains(&self.from) {
+            let rest = KeyRange::new(self.from.clone(), range.end().map(Bytes::copy_from_slice));
+            let page = self.scan(rest.map_err(|error| invalid(error.to_string()))?, limit).await?;
+            limit = (limit * 2).min(32);
+            for found in &page.entries {
+                let (key, item) = (found.key.as_bytes(), &found.item);
+                if *key < *self.from || self.rows.last().is_some_and(|(last, _)| last == key) {
+                    continue;
+                }
+                let row = if let Some(slash) =
+                    (self.prefix.len()..key.len()).find(|at| key[*at] == b'/')
+                {
+                    (self.from, limit) = ([&key[..slash], &[b'/' + 1]].concat(), 2);
+                    html! { td colspan="4" { (entry(&key[shown_from..=slash], &folder_link(&key[..=slash]), true)) } }
+                } else {
+                    self.from = key.to_vec();
+                    let name = key.get(shown_from..).filter(|name| !name.is_empty()).unwrap_or(key);
+                    html! { td { (entry(name, &key_link("key", key, None), false)) } (value_cells(item)) td.soft { (lifetime(self.visit, item)) } }
+                };
+                self.rows.push((key.to_vec(), row));
+            }
+            if !page.is_truncated() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn show(visit: Visit) -> Answer {
+    let wanted =
+        Prefix::new(visit.query.bytes("prefix")).map_err(|error| invalid(error.to_string()))?;
+    let (readable, prefix) = (allowed(&visit, Action::Read, &wanted), wanted.as_bytes());
+    let mut ranges: Vec<_> =
+        readable.iter().flat_map(|it| KeyRange::from(it).visible_parts()).collect();
+    ranges.retain(|range| visit.may(&ScanKeys::newest(range.clone())));
+    ranges.sort_by(|a, b| a.start().cmp(b.start()));
+    let Some(first) = readable.first().filter(|_| !ranges.is_empty()) else {
+        return Err(ApiError::new(
+            ErrorCode::Forbidden,
+            "your token may read no keys here. Ask for the capability read:PREFIX",
+        )
+        .into());
+    };
+    let mut listing = Listing {
+        visit: &visit,
+        prefix,
+        from: visit.query.bytes("from").into(),
+        revision: None,
+        rows: Vec::new(),
+    };
+    for range in &ranges {
+        listing.add(range).await?;
+    }
+    let rows = listing.rows;
+    let page = in_folders("Keys", prefix, folder_link).actions(html! {
+        @if let Some(own) = allowed(&visit, Action::Write, &wanted).first() { a.button.primary href=(key_link("new", own, None)) { "New key" } }
+    });
+    with_command(page, "scan", first.as_bytes(), &[]).show(html! {
+        (search("prefix", wanted.as_text().unwrap_or_default(), "Keys that start with", &[]))
+        @if rows.is_empty() {
+            (empty("No keys here", "Keys hold settings and other small values. A slash in a key makes a folder.", &["aspen-cli kv set app/name Aspen"]))
+        } @else {
+            (table(&["Key", "Value", " Size", "Expires"], html! { @for (_, row) in rows.iter().take(PAGE_ROWS) { tr { (row) } } }))
+        }
+        (pager(None, rows.get(PAGE_ROWS).map(|(key, _)| link("/keys", &[("prefix", prefix), ("from", key)]))))
+    })
+}

@@ -1,0 +1,50 @@
+//! The pages of the web console, but for those of the forge. `aspen-console-ui` has their rules.
+
+mod daemons;
+mod files;
+mod jobs;
+mod keys;
+pub mod limits;
+mod audit;
+mod login;
+mod logs;
+mod mesh;
+mod overview;
+mod people;
+mod secrets;
+mod sql;
+mod tables;
+mod values;
+
+use aspen_console_ui::session::SESSIONS;
+use aspen_console_ui::{assets, open_pages, pages};
+use aspen_door::WebPart;
+use aspen_part::{InvalidSetting, Part, Site};
+
+pub use files::is_reserved_blob_name;
+pub use login::requests;
+
+/// The console has no settings.
+pub type Settings = ();
+
+/// What the console adds to a node.
+pub fn part(site: &Site, (): Settings) -> Result<WebPart, InvalidSetting> {
+    let part = Part::default().tables(&[&SESSIONS]);
+    let mesh_audit = audit::MeshAudit::default();
+    Ok(WebPart::from(part)
+        .page(assets())
+        // Strangers also hear that an address has no page.
+        .page(open_pages(site, "/", overview::routes(mesh_audit.clone())))
+        .page(pages(site, "/audit", audit::routes(mesh_audit)))
+        .page(pages(site, "/people", people::routes()))
+        .page(open_pages(site, "/login", login::routes()))
+        .page(open_pages(site, "/logout", login::logout_routes()))
+        .page(pages(site, "/keys", keys::routes()))
+        .page(pages(site, "/secrets", secrets::routes()))
+        .page(pages(site, "/files", files::routes()))
+        .page(pages(site, "/logs", logs::routes()))
+        .page(pages(site, "/daemons", daemons::routes()))
+        .page(pages(site, "/jobs", jobs::routes()))
+        .page(pages(site, "/sql", sql::routes()))
+        .page(pages(site, "/tables", tables::routes())))
+}

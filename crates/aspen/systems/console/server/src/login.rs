@@ -1,0 +1,110 @@
+//! Begins and ends sessions: with a link from `aspen-cli console`, or with a pasted token.
+
+use std::sync::Arc;
+
+use aspen_api::service::{Caller, Routes, Services};
+use aspen_api::{ApiError, SecretText};
+use aspen_console::{ConsoleLink, CreateConsoleLink};
+use aspen_console_ui::limits::LINK_LIFE;
+use aspen_console_ui::session::{Pass, is_local};
+use aspen_console_ui::{Answer, Form, Person, Visit, done};
+use aspen_door::Credentials;
+use aspen_part::Site;
+use axum::Router;
+use axum::http::header::SET_COOKIE;
+use axum::response::{AppendHeaders, IntoResponse};
+use axum::routing::{get, post};
+
+/// The requests that the console answers itself. The node adds those of the overview, which need all its parts.
+pub fn requests(site: &Site) -> Routes {
+    Routes::default().on(&Arc::new(site.clone()), create_link)
+}
+
+async fn create_link(
+    site: Arc<Site>,
+    caller: Caller,
+    _: CreateConsoleLink,
+) -> Result<ConsoleLink, ApiError> {
+    let person = Person::of(&site, caller.token.map(|token| token.0)).await?;
+    let code = Pass::Link.issue(&site, &person).await?;
+    let path = SecretText::new(format!("login?code={code}"));
+    Ok(ConsoleLink { path, ttl_ms: LINK_LIFE.as_millis() as u64, is_local: is_local(&code) })
+}
+
+pub(crate) fn routes() -> Router<Services> {
+    Router::new().route("/", get(with_link).post(with_token))
+}
+
+pub(crate) fn logout_routes() -> Router<Services> {
+    Router::new().route("/", post(log_out))
+}
+
+async fn with_link(visit: Visit) -> Answer {
+    let Some(code) = visit.query.optional::<String>("code")? else {
+        visit.person.require_login()?;
+        return done("/", "");
+    };
+    match Pass::Link.redeem(&visit.site, &code).await {
+        Err(_) if visit.session.is_some() => {
+            done("/", "The link has ended. You are still in your earlier session.")
+        }
+        person => begin(&visit, &person?, "/").await,
+    }
+}
+
+async fn with_token(visit: Visit, form: Form) -> Answer {
+    let shown: Credentials = form.text("token")?.parse()?;
+    let token = shown.token().cloned().unwrap_or_default();
+    begin(&visit, &Person::of(&visit.site, Some(token)).await?, own_page(&form.text("next")?)).await
+}
+
+/// The link, unless a browser could take it for another site.
+fn own_page(link: &str) -> &str {
+    let is_plain = link.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    let page = link.strip_prefix('/').filter(|page| page.starts_with(char::is_alphabetic));
+    if is_plain && page.is_some_and(|page| !page.starts_with("login")) { link } else { "/" }
+}
+
+async fn begin(visit: &Visit, person: &Person, link: &str) -> Answer {
+    let secret = Pass::Session.issue(&visit.site, person).await?;
+    let note = match person {
+        _ if is_local(&secret) => {
+            "The cluster cannot store your session. It lasts an hour, at this member only.".into()
+        }
+        // Anybody can send a link with a token of their own.
+        Person::Holder(_, token) => format!("You are logged in as {}.", token.holder),
+        _ => String::new(),
+    };
+    with_cookie(visit, &secret, done(link, &note))
+}
+
+async fn log_out(visit: Visit) -> Answer {
+    let mut note = "You have logged out.";
+    if let Some(secret) = &visit.session
+        && (is_local(secret) || Pass::Session.end(&visit.site, secret).await.is_err())
+    {
+        note = "This browser has logged out. The cluster could not end the session, so a copy of its cookie still works.";
+    }
+    with_cookie(&visit, "", done("/login", note))
+}
+
+fn with_cookie(visit: &Visit, secret: &str, answer: Answer) -> Answer {
+    Ok((AppendHeaders([(SET_COOKIE, Pass::cookie(&visit.site, secret))]), answer?).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_login_leads_to_no_other_site() {
+        assert_eq!(super::own_page("/keys?prefix=a/"), "/keys?prefix=a/");
+        for link in [
+            "//evil.example",
+            "/\\evil.example",
+            "/\t/evil.example",
+            "https://evil.example",
+            "/a\r\nb",
+        ] {
+            assert_eq!(super::own_page(link), "/");
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! People and programs, and their tokens.
+//!
+//! Invariant: the text of a token is only in the answer to the `POST` that has created it.
+
+use aspen_api::service::Services;
+use aspen_api::{ApiError, ErrorCode, invalid};
+use aspen_auth::Capability;
+use aspen_console_ui::limits::PAGE_ROWS;
+use aspen_console_ui::text::{count, visible, when};
+use aspen_console_ui::{
+    Answer, Form, Page, Person, Visit, button, commands, done, empty, facts, hidden, link, notice,
+    pager, search, table,
+};
+use aspen_identity::limits::EXPIRY_WARNING;
+use aspen_identity::{
+    AddName, IssuedToken, ListNames, ListTokens, ListedToken, Principal, RemoveName, RemovedName,
+    RenewToken, RevokeListedToken, UserRole,
+};
+use aspen_part::TokenPolicy;
+use axum::Router;
+use axum::routing::{get, post};
+use maud::{Markup, html};
+use net_console::age;
+
+const NO_LOGINS: &str = "This cluster requires no tokens, so it has no logins: everyone with its ticket may do everything.";
+
+pub(crate) fn routes() -> Router<Services> {
+    Router::new()
+        .route("/", get(list))
+        .route("/person", get(show))
+        .route("/new", get(new))
+        .route("/add", post(add))
+        .route("/renew", post(renew))
+        .route("/revoke", post(revoke))
+        .route("/remove", post(remove))
+}
+
+fn address(name: &str) -> String {
+    link("/people/person", &[("name", name.as_bytes())])
+}
+
+fn below(name: &str, title: String) -> Page {
+    Page::new(title).under("People", "/people").under(name, address(name))
+}
+
+fn has_logins(visit: &Visit) -> bool {
+    visit.site.ports.tokens == TokenPolicy::Required
+}
+
+fn is_own(visit: &Visit, name: &str) -> bool {
+    matches!(&visit.person, Person::Holder(_, token) if token.holder.split('/').next() == Some(name))
+}
+
+fn kind(name: &Principal) -> &'static str {
+    if name.is_person { "Person" } else { "Program" }
+}
+
+/// The role that the capabilities amount to, and those beyond it.
+fn rights(all: &[Capability]) -> Markup {
+    let mut roles = UserRole::ALL.iter().map(|role| (role.name(), role.capabilities()));
+    let (role, of_role) =
+        roles.find(|(_, own)| own.iter().all(|it| all.contains(it))).unwrap_or_default();
+    html! {
+        @if !role.is_empty() { span.badge { (role) } " " }
+        @for it in all.iter().filter(|it| !of_role.contains(it)) { code { (visible(it.to_string())) } " " }
+    }
+}
+
+fn expiry(visit: &Visit, expires_ms: u64) -> Markup {
+    match expires_ms.saturating_sub(visit.now_ms()) / 1_000 {
+        0 => html! { span.bad { "expired" } },
+        left => html! { span.warn[left < EXPIRY_WARNING.as_secs()] { "in " (age(left)) } },
+    }
+}
+
+async fn named(visit: &Visit, name: &str) -> Result<Principal, ApiError> {
+    let found = visit.ask(ListNames {}).await?.names.into_iter().find(|it| it.name == name);
+    found.ok_or_else(|| {
+        ApiError::new(ErrorCode::NotFound, format!("no person or program is called {name:?}"))
+    })
+}
+
+/// The name of a form, unless it has passed to somebody else since the page was shown.
+async fn shown_name(visit: &Visit, form: &Form) -> Result<String, ApiError> {
+    let found = named(visit, &form.text("name")?).await?;
+    let replaced = || {
+        ApiError::new(
+            ErrorCode::Conflict,
+            "this name was removed and added again. Load its page again",
+        )
+    };
+    (found.id.to_string() == form.text("owner")?).then_some(found.name).ok_or_else(replaced)
+}
+
+async fn list(visit: Visit) -> Answer {
+    let (wanted, from) = (visit.query.text("q")?, visit.query.text("from")?);
+    let (names, tokens) = tokio::try_join!(visit.ask(ListNames {}), visit.ask(ListTokens {}))?;
+    let found: Vec<_> = names
+        .names
+        .iter()
+        .filter(|it| it.name >= from && it.name.contains(&wanted.to_lowercase()))
+        .collect();
+    let next = found
+        .get(PAGE_ROWS)
+        .map(|it| link("/people", &[("q", wanted.as_bytes()), ("from", it.name.as_bytes())]));
+    let rows = html! { @for it in found.iter().take(PAGE_ROWS) { tr {
+        @let ends = tokens.tokens.iter().filter(|token| token.holder == it.name).map(|token| token.expires_ms);
+        td { a href=(address(&it.name)) { (visible(&it.name)) } @if is_own(&visit, &it.name) { " " small { "you" } } }
+        td { (kind(it)) }
+        td { (rights(&it.capabilities)) }
+        td.number { (ends.clone().count()) }
+        td { @if let Some(end) = ends.max() { (expiry(&visit, end)) } @else { "–" } }
+        td.soft { (when(it.created_ms, visit.now_ms())) }
+    } } };
+    let add = html! { @if has_logins(&visit) { a.button.primary href="/people/new" { "Add a person or program" } } };
+    Page::new("People").actions(add).command(["user", "ls"]).show(html! {
+        @if !has_logins(&visit) { (empty("No logins", NO_LOGINS, &["aspen-node init   # begins a cluster with logins"])) }
+        @if !names.names.is_empty() { (search("q", &wanted, "Find a name", &[])) }
+        @if !found.is_empty() {
+            (table(&["Name", "Kind", "Rights", " Tokens", "Last token ends", "Added"], rows))
+        } @else if has_logins(&visit) {
+            (empty("Nobody found", "Each person gets a login of their own.", &["aspen-cli user add alice --role developer"]))
+        }
+        (pager(None, next))
+    })
+}
+
+fn life_field() -> Markup {
+    html! { label { "Valid for (days)" input type="number" name="days" min="1" value="365" required; } }
+}
+
+fn life_seconds(form: &Form) -> Result<u64, ApiError> {
+    Ok(u64::from(form.required::<u32>("days")?) * 86_400)
+}
+
+async fn show(visit: Visit) -> Answer {
+    let name = visit.query.text("name")?;
+    let (found, listed) = tokio::try_join!(named(&visit, &name), visit.ask(ListTokens {}))?;
+    let (owner, field) = (found.id.to_string(), ("name", name.as_bytes()));
+    let rows = html! { @for it in listed.tokens.iter().filter(|it| it.holder == name) { tr {
+        td.id { (format!("{:.12}", it.id)) }
+        td.wrap { (rights(&it.capabilities)) }
+        td { (when(it.issued_ms, visit.now_ms())) @if !it.issued_by.is_empty() { " by " (visible(&it.issued_by)) } }
+        td { (expiry(&visit, it.expires_ms)) }
+        td.number { (button("/people/revoke", &[field, ("token", it.id.as_bytes())], "Revoke")) }
+    } } };
+    let actions = html! {
+        a.button href=(link("/audit", &[("who", name.as_bytes())])) { "Show actions" }
+        @if !is_own(&visit, &name) { (button("/people/remove", &[field, ("owner", owner.as_bytes())], "Remove")) }
+    };
+    let page = Page::new(&name).under("People", "/people").actions(actions);
+    page.command(["token", "ls", &name]).command(["token", "renew", &name]).show(html! {
+        (facts([
+            ("Kind", html! { (kind(&found)) }),
+            ("Rights", rights(&found.capabilities)),
+            ("Added", when(found.created_ms, visit.now_ms())),
+        ]))
+        h2 { "Tokens" }
+        @if rows.0.is_empty() { p.soft { "No token is left." } } @else { (table(&["Id", "Rights", "Issued", "Ends", " Action"], rows)) }
+        form.bar method="post" action="/people/renew" {
+            (hidden("name", &name)) (hidden("owner", &owner)) (life_field()) button { "Create a token" }
+        }
+    })
+}
+
+async fn new(visit: Visit) -> Answer {
+    visit.person.require(&aspen_api::Needs::Admin("create tokens"))?;
+    let page = Page::new("Add a person or program").under("People", "/people");
+    let page = page.command(["user", "add", "alice", "--role", "developer"]);
+    page.command(["token", "create", "billing", "--capability", "read:billing/"]).show(html! {
+        form.card.stack.narrow method="post" action="/people/add" {
+            label { "Name" input name="name" placeholder="alice" required autofocus autocapitalize="none" autocomplete="off"; }
+            label { "Kind" select name="is_person" { option value="true" { "Person" } option value="false" { "Program" } } }
+            label { "Role" select name="role" {
+                option value="viewer" { "Viewer: reads keys, logs and repositories" }
+                option value="developer" { "Developer: changes them, and runs jobs" }
+                option value="admin" { "Admin: may do everything" }
+                option value="" { "None: has only the rights below" }
+            } }
+            label { "Further rights, one on each line" textarea name="rights" rows="3" placeholder="read:billing/" {} }
+            (life_field())
+            div { button.primary { "Add" } }
+        }
+    })
+}
+
+async fn add(visit: Visit, form: Form) -> Answer {
+    if !has_logins(&visit) {
+        return Err(ApiError::new(ErrorCode::FeatureDisabled, NO_LOGINS).into());
+    }
+    let role = |name: String| {
+        UserRole::ALL
+            .iter()
+            .copied()
+            .find(|it| it.name() == name)
+            .ok_or_else(|| invalid("unknown role"))
+    };
+    let role = form.optional("role")?.map(role).transpose()?;
+    let capabilities: Result<Vec<Capability>, _> = form
+        .lines("rights")?
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .map(str::parse)
+        .collect();
+    let capabilities = capabilities.map_err(|error| invalid(error.to_string()))?;
+    if role.is_none() && capabilities.is_empty() {
+        return Err(invalid("choose a role, or write at least one right").into());
+    }
+    let (name, is_person, ttl_seconds) =
+        (form.required("name")?, form.required("is_person")?, life_seconds(&form)?);
+    issued(&visit, &visit.ask(AddName { name, is_person, role, capabilities, ttl_seconds }).await?)
+}
+
+async fn renew(visit: Visit, form: Form) -> Answer {
+    let request =
+        RenewToken { name: shown_name(&visit, &form).await?, ttl_seconds: life_seconds(&form)? };
+    issued(&visit, &visit.ask(request).await?)
+}
+
+fn token_facts(visit: &Visit, token: &ListedToken) -> Markup {
+    let id = html! { code { (format!("{:.12}", token.id)) } };
+    facts([
+        ("Id", id),
+        ("Rights", rights(&token.capabilities)),
+        ("Ends", expiry(visit, token.expires_ms)),
+    ])
+}
+
+fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> Answer {
+    let name = &listed.holder;
+    below(name, format!("New access for {name}")).show(html! {
+        (notice(html! { "Copy it now. The cluster cannot show it again." }))
+        (token_facts(visit, listed))
+        @if let Some(login) = login {
+            h2 { "Login" }
+            p.soft { "For this console, for " code { "aspen-cli login" } " and for " code { "ASPEN_TICKET" } "." }
+            pre #login .commands.credential { (login.expose()) }
+        }
+        h2 { "Token" }
+        p.soft { "For HTTP, and for programs that have the cluster's ticket." }
+        pre.commands.credential { (token.expose()) }
+        a.button.primary href=(address(name)) { "Done" }
+    })
+}
+
+async fn revoke(visit: Visit, form: Form) -> Answer {
+    let (holder, id) = (form.text("name")?, form.text("token")?);
+    let token = visit
+        .ask(ListTokens {})
+        .await?
+        .tokens
+        .into_iter()
+        .find(|it| it.holder == holder && it.id == id);
+    let token =
+        token.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "this token has ended already"))?;
+    let preview = html! {
+        (token_facts(&visit, &token))
+        p { "Programs and sessions with this token lose their access at once. This cannot be undone." }
+        @if is_own(&visit, &holder) { p.alert.warn { "This is a token of your own. Save another one first, or you lock yourself out." } }
+    };
+    let question = below(&holder, format!("Revoke this token of {holder}?"));
+    form.confirm(
+        question.command(["token", "revoke", &holder, "--id", &format!("{id:.12}")]),
+        preview,
+        "Revoke",
+    )?;
+    visit.ask(RevokeListedToken { holder: holder.clone(), id }).await?;
+    done(&address(&holder), "The token is revoked.")
+}
+
+async fn remove(visit: Visit, form: Form) -> Answer {
+    let name = shown_name(&visit, &form).await?;
+    let RemovedName { ended, issued } =
+        visit.ask(RemoveName { name: name.clone(), is_dry_run: !form.is_confirmed() }).await?;
+    let rows = html! { @for it in &ended { tr {
+        td { (it.kind) }
+        td.wrap { @for one in &it.named { (visible(&one.name)) br; } @if it.count > it.named.len() as u64 { "…" } }
+        td.number { (it.count) }
+    } } };
+    let revocations: Vec<_> = issued
+        .iter()
+        .map(|it| format!("aspen-cli token revoke {} --id {:.12}", it.holder, it.id))
+        .collect();
+    let preview = html! {
+        p { "All access of " b { (visible(&name)) } " ends at once. This cannot be undone." }
+        @if !ended.is_empty() { (table(&["What ends", "Names", " Count"], rows)) }
+        p {
+            "Check " a href=(link("/audit", &[("who", name.as_bytes()), ("q", b"set up ")])) { "what this name has set up" }
+            ": its backups stop, and the rest keeps working."
+        }
+        @if !issued.is_empty() {
+            p { "It has created " (count(issued.len() as u64, "token")) " for others, and may have copies. Renew and revoke them:" }
+            (commands(&revocations))
+        }
+    };
+    form.confirm(
+        below(&name, format!("Remove {name}?")).command(["user", "rm", &name]),
+        preview,
+        "Remove",
+    )?;
+    done("/people", &format!("{name} is removed."))
+}

@@ -1,0 +1,229 @@
+//! A list and a page for each row of every table, from the table's declaration. It names no system.
+//!
+//! Keys may hold secrets, so links name a row by its first cells: as few as tell it from its neighbours.
+
+use aspen_api::codec::Wire;
+use aspen_api::service::Services;
+use aspen_api::{ApiError, ErrorCode, Key, invalid};
+use aspen_console_ui::limits::PAGE_ROWS;
+use aspen_console_ui::text::{count, visible, visible_lines, when};
+use aspen_console_ui::{
+    Answer, Page, Visit, empty, encode, facts, link, notice, pager, search, table,
+};
+use aspen_table::requests::{Cell, ColumnInfo, ColumnType, ListTables, ReadTable, TablePage};
+use axum::Router;
+use axum::extract::Path;
+use axum::routing::get;
+use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
+use maud::{Markup, html};
+use net_console::size;
+
+use crate::limits::{MAX_LISTED_CELL_CHARS, MAX_SEARCHED_PAGES};
+
+pub(crate) fn routes() -> Router<Services> {
+    Router::new()
+        .route("/", get(index))
+        .route("/{table}", get(list))
+        .route("/{table}/row", get(show))
+}
+
+async fn index(visit: Visit) -> Answer {
+    let (wanted, mut tables) = (visit.query.text("q")?, visit.ask(ListTables {}).await?.tables);
+    tables.retain(|table| table.name.contains(&wanted.to_lowercase()));
+    let rows = html! {
+        @for it in &tables { tr {
+            td { a href={ "/tables/" (encode(&it.name)) } { (it.name) } }
+            td.soft.wrap { (it.columns.iter().map(|column| &*column.name).collect::<Vec<_>>().join(", ")) }
+        } }
+    };
+    Page::new("Tables").command(["table", "ls"]).show(html! {
+        (search("q", &wanted, "Find a table", &[]))
+        @if tables.is_empty() {
+            (empty("No tables", "No table that your token may read has such a name.", &["aspen-cli whoami"]))
+        } @else {
+            (table(&["Table", "Columns"], rows))
+        }
+    })
+}
+
+fn plain(cell: &Cell) -> String {
+    match cell {
+        Cell::Null {} => String::new(),
+        Cell::Text { text } => text.clone(),
+        Cell::Number { number } => number.to_string(),
+        Cell::Flag { is_set } => (if *is_set { "yes" } else { "no" }).to_owned(),
+    }
+}
+
+fn shown(visit: &Visit, column: &ColumnInfo, cell: &Cell, most_chars: usize) -> Markup {
+    let text = plain(cell);
+    let start: String = text.chars().take(most_chars).collect();
+    match cell {
+        Cell::Number { number } if column.column_type == ColumnType::Date => {
+            when(*number, visit.now_ms())
+        }
+        Cell::Number { number } if column.name.ends_with("bytes") => {
+            html! { span title=(number) { (size(*number)) } }
+        }
+        _ if text.trim().is_empty() => html! { span.soft { "–" } },
+        _ => html! { (visible_lines(&start)) @if start.len() < text.len() { "…" } },
+    }
+}
+
+fn digest(cells: &[Cell]) -> String {
+    let bytes: Vec<Bytes> = cells.iter().map(Wire::to_bytes).collect();
+    format!("{:.16}", &*blake3::hash(&bytes.concat()).to_hex())
+}
+
+fn cursor(read: &ReadTable) -> String {
+    BASE64URL_NOPAD.encode(read.after.as_deref().unwrap_or_default())
+}
+
+fn request(visit: &Visit, table: &str) -> Result<ReadTable, ApiError> {
+    let after = BASE64URL_NOPAD
+        .decode(&visit.query.bytes("after"))
+        .map_err(|_| invalid("the link is damaged"))?;
+    let prefix = visit
+        .query
+        .all("key")
+        .map(|part| Key::new(part.clone()).map_err(|error| invalid(error.to_string())));
+    let (after, prefix) =
+        ((!after.is_empty()).then(|| after.into()), prefix.collect::<Result<_, _>>()?);
+    Ok(ReadTable { table: table.to_owned(), prefix, after, revision: None })
+}
+
+fn address(read: &ReadTable, page: &str, more: &[(&str, &[u8])]) -> String {
+    let after = cursor(read);
+    let keys = read.prefix.iter().map(|part| ("key", part.as_bytes()));
+    let fields: Vec<_> =
+        keys.chain(more.iter().copied()).chain([("after", after.as_bytes())]).collect();
+    link(&format!("/tables/{}{page}", encode(&read.table)), &fields)
+}
+
+fn row_link(visit: &Visit, read: &ReadTable, page: &TablePage, index: usize) -> String {
+    let cells = &page.rows[index].cells;
+    let shape =
+        visit.site.tables.all().iter().find(|it| it.name() == read.table).map(|it| it.key_shape());
+    let key = shape.filter(|(shown, all)| shown == all).and_then(|(parts, _)| {
+        cells.iter().take(parts).map(|cell| Key::new(plain(cell)).ok()).collect::<Option<Vec<_>>>()
+    });
+    if let Some(prefix) = key {
+        return address(&ReadTable { prefix, after: None, ..read.clone() }, "/row", &[]);
+    }
+    let others = page.rows.iter().enumerate().filter(|(other, _)| *other != index);
+    let shared =
+        others.map(|(_, row)| row.cells.iter().zip(cells).take_while(|(a, b)| a == b).count());
+    let first = &cells[..cells.len().min(shared.max().unwrap_or(0).max(1) + 1)];
+    address(
+        read,
+        "/row",
+        &[("cells", first.len().to_string().as_bytes()), ("id", digest(first).as_bytes())],
+    )
+}
+
+/// One page of a list.
+#[derive(Default)]
+struct Found {
+    columns: Vec<ColumnInfo>,
+    /// Each with its link.
+    rows: Vec<(String, Vec<Cell>)>,
+    damaged: u64,
+    next: Option<String>,
+}
+
+async fn find(visit: &Visit, mut read: ReadTable, wanted: &str) -> Result<Found, ApiError> {
+    let (mut found, needle) = (Found::default(), wanted.to_lowercase());
+    let mut skip: usize = visit.query.optional("skip")?.unwrap_or(0);
+    let from = |read: &ReadTable, skip: usize| {
+        Some(address(read, "", &[("q", wanted.as_bytes()), ("skip", skip.to_string().as_bytes())]))
+    };
+    for _ in 0..MAX_SEARCHED_PAGES {
+        let page = visit.ask(read.clone()).await?;
+        found.columns.clone_from(&page.columns);
+        found.damaged += u64::from(page.damaged_count);
+        for (index, row) in page.rows.iter().enumerate().skip(std::mem::take(&mut skip)) {
+            if !row.cells.iter().any(|cell| plain(cell).to_lowercase().contains(&needle)) {
+                continue;
+            } else if found.rows.len() == PAGE_ROWS {
+                return Ok(Found { next: from(&read, index), ..found });
+            }
+            found.rows.push((row_link(visit, &read, &page, index), row.cells.clone()));
+        }
+        read.after = page.next;
+        if read.after.is_none() {
+            return Ok(found);
+        }
+    }
+    Ok(Found { next: from(&read, 0), ..found })
+}
+
+fn with_command(page: Page, read: &ReadTable) -> Page {
+    page.command(
+        ["table", "rows", &read.table]
+            .into_iter()
+            .chain(read.prefix.iter().map_while(Key::as_text)),
+    )
+}
+
+async fn list(visit: Visit, Path(name): Path<String>) -> Answer {
+    let (read, wanted) = (request(&visit, &name)?, visit.query.text("q")?);
+    let Found { columns, rows, damaged, next } = find(&visit, read.clone(), &wanted).await?;
+    let is_number = |column: &ColumnInfo| column.column_type == ColumnType::Number;
+    let titles: Vec<_> = columns
+        .iter()
+        .map(|it| format!("{}{}", if is_number(it) { " " } else { "" }, it.name))
+        .collect();
+    let body = html! {
+        @for (link, cells) in &rows { tr {
+            @for (index, (column, cell)) in columns.iter().zip(cells).enumerate() {
+                @let cell = shown(&visit, column, cell, MAX_LISTED_CELL_CHARS);
+                td.number[is_number(column)] { @if index == 0 { a href=(link) { (cell) } } @else { (cell) } }
+            }
+        } }
+    };
+    let kept: Vec<_> = read.prefix.iter().map(|part| ("key", part.as_bytes())).collect();
+    with_command(Page::new(&name).under("Tables", "/tables"), &read).show(html! {
+        (search("q", &wanted, "Search all columns", &kept))
+        @if damaged > 0 { (notice(html! { "Left out: " (count(damaged, "damaged row")) "." })) }
+        @if !rows.is_empty() {
+            (table(&titles.iter().map(String::as_str).collect::<Vec<_>>(), body))
+        } @else if next.is_none() && read.after.is_some() {
+            (empty("No further rows", "This is the end of the table.", &[]))
+        } @else if next.is_none() && wanted.is_empty() {
+            (empty("No rows", "Rows that your token may read appear here when their system is used.", &["aspen-cli --help"]))
+        } @else if next.is_none() {
+            (empty("No match", &format!("No row contains “{}”.", visible(&wanted)), &[]))
+        }
+        @if next.is_some() && rows.len() < PAGE_ROWS {
+            (notice(html! { "This page has searched only a part of the table. Continue with Next, or use " a href="/sql" { "SQL" } "." }))
+        }
+        (pager(None, next))
+    })
+}
+
+async fn show(visit: Visit, Path(name): Path<String>) -> Answer {
+    let (read, id) = (request(&visit, &name)?, visit.query.text("id")?);
+    let (first, page) = (visit.query.optional::<usize>("cells")?, visit.ask(read.clone()).await?);
+    let is_meant = |cells: &&Vec<Cell>| {
+        first.is_none_or(|count| cells.get(..count).is_some_and(|it| digest(it) == id))
+    };
+    let gone = || {
+        ApiError::new(
+            ErrorCode::NotFound,
+            "the row was changed or removed. Find it in its table again",
+        )
+    };
+    let cells = page.rows.iter().map(|row| &row.cells).find(is_meant).ok_or_else(gone)?;
+    let names =
+        cells.iter().take(read.prefix.len().max(1)).map(plain).collect::<Vec<_>>().join(" / ");
+    let title: String = names.chars().take(MAX_LISTED_CELL_CHARS).collect();
+    let frame =
+        Page::new(if title.trim().is_empty() { "Row" } else { &title }).under("Tables", "/tables");
+    let all = page
+        .columns
+        .iter()
+        .zip(cells)
+        .map(|(column, cell)| (&*column.name, shown(&visit, column, cell, usize::MAX)));
+    with_command(frame.under(&name, format!("/tables/{}", encode(&name))), &read).show(facts(all))
+}

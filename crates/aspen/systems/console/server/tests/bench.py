@@ -1,0 +1,60 @@
+"""The time of each page at a follower, with 1,000,000 keys, 100,000 jobs and 100,000 objects. BENCH_PERCENT scales these."""
+
+import http.client
+import os
+import ssl
+import statistics
+import time
+
+from cluster import Cluster
+from nodes import eventually
+
+PERCENT = int(os.environ.get("BENCH_PERCENT", 100))
+PAGES = """/ /keys /keys?prefix=flat/ /keys?prefix=tree/ /keys/key?key=flat/7 /secrets /files /logs /daemons /jobs /jobs?status=failed
+           /jobs?status=pending /jobs?type=a /repos /people /audit /sql /tables /tables/open_jobs /tables/open_jobs?q=absent
+           /tables/objects /tables/objects?q=absent""".split()
+
+
+def add_keys(cluster, pattern, count):
+    for start in range(0, count, 50_000):
+        numbers = range(start, min(start + 50_000, count))
+        cluster.cli("--timeout", "5m", "kv", "import", "-", input="".join(f"{pattern.format(n)}={n}\n" for n in numbers))
+
+
+def fill(cluster):
+    # Hooks submit jobs far faster than a process for each.
+    for name in "ab":
+        cluster.cli("hook", "add", name, "--on", "kv:job/*", "--job", name)
+    add_keys(cluster, "job/{}", 500 * PERCENT)
+    pending = lambda: time.sleep(2) or sum(it["pending"] for it in cluster.json("job", "status")["types"])
+    eventually(lambda: pending() >= 1_000 * PERCENT, 900)
+    add_keys(cluster, "flat/{}", 5_000 * PERCENT)
+    add_keys(cluster, "tree/{}/leaf", 4_500 * PERCENT)
+    key = dict(line.split("=", 1) for line in cluster.cli("s3", "key", "create").split())
+    put = ["curl", "-ksSfZ", "--parallel-max", 8, "-XPUT", "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+           "-u", "{AWS_ACCESS_KEY_ID}:{AWS_SECRET_ACCESS_KEY}".format(**key)]
+    bucket = f"https://127.0.0.1:{9000 + cluster.leader()}/bench"
+    cluster.run(*put, bucket)
+    # Each object has other bytes, and so its own blob.
+    options = f'insecure\nsilent\nfail\nretry 5\nrequest PUT\naws-sigv4 "{put[6]}"\nheader "{put[8]}"\nuser "{put[10]}"\n'
+    for start in range(0, 1_000 * PERCENT, 1_000):
+        uploads = (f'{options}url "{bucket}/{n}"\ndata {n}\n' for n in range(start, start + 1_000))
+        cluster.run(*put[:4], "-K", "-", input="next\n".join(uploads))
+
+
+def get(door, path, cookie=""):
+    start = time.monotonic()
+    door.request("GET", path, headers={"Cookie": cookie})
+    response = door.getresponse()
+    response.read()
+    return response, 1_000 * (time.monotonic() - start)
+
+
+with Cluster() as cluster:
+    fill(cluster)
+    door = http.client.HTTPSConnection("127.0.0.1", 7080 + (cluster.leader() + 1) % 3, context=ssl._create_unverified_context())
+    login, _ = get(door, "/" + cluster.cli("console").strip().split("/", 3)[3])
+    cookie = next(it for it in login.headers.get_all("Set-Cookie") if "session=" in it).split(";")[0]
+    for path in PAGES:
+        responses, times = zip(*(get(door, path, cookie) for _ in range(9)))
+        print(f"{path:30} HTTP {responses[-1].status}   first {times[0]:7.1f} ms   median {statistics.median(times):7.1f} ms", flush=True)

@@ -1,0 +1,120 @@
+// Keeps pages up to date, shows the errors of forms without losing their text, and uploads files.
+// All HTML comes from the node's templates. This script builds none from data.
+"use strict";
+
+const $ = (selector, root = document) => root.querySelector(selector);
+const parse = (html) => new DOMParser().parseFromString(html, "text/html");
+const address = () => location.pathname + location.search;
+let events, watchdog, updated = new Date(), shown = address();
+
+function markStale(reason) {
+  const text = reason && `This page is from ${updated.toLocaleTimeString()}, and cannot be updated: ${reason}.`;
+  Object.assign($("#stale"), { hidden: !reason, textContent: text ?? "" });
+  document.body.classList.toggle("stale", Boolean(reason));
+}
+
+// Replaces only what differs, so that focus, selections, typed text and scrolling stay.
+function patch(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeName === "DETAILS" && fresh.nodeName === "DETAILS") fresh.open = old.open;
+  if (old.nodeType !== Node.ELEMENT_NODE || !old.cloneNode().isEqualNode(fresh.cloneNode())) return old.replaceWith(fresh);
+  const [olds, news] = [[...old.childNodes], [...fresh.childNodes]];
+  news.forEach((child, index) => (olds[index] ? patch(olds[index], child) : old.append(child)));
+  olds.slice(news.length).forEach((child) => child.remove());
+}
+
+function follow() {
+  events?.close();
+  clearTimeout(watchdog);
+  // Browsers allow six connections to a host, so hidden tabs give theirs up.
+  if (document.hidden || !$("[data-live]")) return;
+  const retry = (reason) => {
+    markStale(reason);
+    events.close();
+    clearTimeout(watchdog);
+    watchdog = setTimeout(follow, 3000);
+  };
+  const wait = () => {
+    clearTimeout(watchdog);
+    watchdog = setTimeout(retry, 15000, "the member does not answer");
+  };
+  const heard = () => {
+    updated = new Date();
+    markStale();
+    if ($("[data-live]")) wait(); else follow();
+  };
+  wait();
+  events = new EventSource(address());
+  events.onerror = () => retry("the member does not answer, or has too many open pages");
+  events.addEventListener("problem", ({ data }) => retry(data));
+  events.addEventListener("same", heard);
+  events.addEventListener("page", ({ data }) => {
+    const page = parse(data);
+    for (const old of document.querySelectorAll("[data-live]")) {
+      const fresh = page.getElementById(old.id);
+      if (fresh) patch(old, fresh); else old.remove();
+    }
+    heard();
+  });
+}
+
+function complain(form, text) {
+  const alert = Object.assign(document.createElement("p"), { id: "failure", className: "alert bad", role: "alert", textContent: text });
+  if (form.matches(".inline, .account")) $("#stale").after(alert); else form.before(alert);
+  alert.scrollIntoView({ block: "nearest" });
+}
+
+function show(page, link) {
+  if (link) history[link === location.href ? "replaceState" : "pushState"](null, "", link);
+  [document.title, document.body, shown, updated] = [page.title, page.body, address(), new Date()];
+  scrollTo(0, 0);
+  ($("[autofocus]") ?? $("#main")).focus({ preventScroll: true });
+  follow();
+}
+
+// A form with a file sends it as the body, and its other fields and the file's name in the query.
+document.addEventListener("submit", (event) => {
+  const form = event.target, request = new XMLHttpRequest();
+  if (form.getAttribute("method") !== "post") return;
+  event.preventDefault();
+  if (form.ariaBusy) return;
+  const file = $("[type=file]", form)?.files[0], bar = $("progress", form);
+  const fields = new URLSearchParams([...new FormData(form, event.submitter)].map(([name, value]) => [name, value.name ?? value]));
+  const action = new URL(event.submitter?.getAttribute("formaction") ?? form.getAttribute("action"), location);
+  if (file) action.search = fields;
+  if (bar) request.upload.onprogress = ({ loaded, total }) => Object.assign(bar, { hidden: false, max: total, value: loaded });
+  request.onloadend = () => {
+    form.ariaBusy = null;
+    if (bar) bar.hidden = true;
+    const page = parse(request.responseText), link = request.responseURL !== action.href && request.responseURL;
+    if (!request.status) complain(form, "The member does not answer. The action may or may not have happened.");
+    else if ($("#main", page) && (request.status < 400 || link)) show(page, link);
+    else if (request.status === 401 && action.pathname !== "/login") complain(form, "Log in again in another tab, and then repeat this.");
+    else complain(form, $("[role=alert]", page)?.textContent ?? `The member has answered with HTTP ${request.status}.`);
+  };
+  $("#failure")?.remove();
+  form.ariaBusy = "true";
+  request.open("POST", action);
+  request.send(file ?? fields);
+});
+
+// A question keeps the address of the page that has led to it.
+document.addEventListener("click", (event) => {
+  if (!event.target.closest("[data-cancel]")) return;
+  event.preventDefault();
+  location.reload();
+});
+
+document.addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.target.matches("textarea")) {
+    event.target.form.requestSubmit($("button", event.target.form));
+  } else if (event.key === "/" && !event.target.matches("input, textarea, select") && $("[type=search]")) {
+    event.preventDefault();
+    $("[type=search]").focus();
+  }
+});
+
+addEventListener("popstate", () => shown === address() || location.reload());
+document.addEventListener("visibilitychange", follow);
+$(".sidebar [aria-current]")?.parentNode.scrollTo($(".sidebar [aria-current]").offsetLeft - 120, 0);
+follow();

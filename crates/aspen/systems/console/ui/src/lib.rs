@@ -1,0 +1,41 @@
+//! What all pages of the web console share. `docs/design/console.md` gives the reasons.
+//!
+//! ```ignore
+//! async fn show(visit: Visit) -> Answer {
+//!     let name = visit.query.text("name")?;
+//!     let note = visit.ask(GetNote { name: name.clone() }).await?;
+//!     let remove = button("/notes/remove", &[("name", name.as_bytes())], "Remove");
+//!     Page::new(&name).actions(remove).command(["note", "get", &name]).show(html! { p { (note.text) } })
+//! }
+//!
+//! async fn remove(visit: Visit, form: Form) -> Answer {
+//!     let name = form.text("name")?;
+//!     form.confirm(Page::new(format!("Remove {name}?")), html! { p { "This cannot be undone." } }, "Remove")?;
+//!     visit.ask(RemoveNote { name }).await?;
+//!     done("/notes", "Removed.")
+//! }
+//!
+//! pages(site, "/notes", Router::new().route("/note", get(show)).route("/remove", post(remove)))
+//! ```
+//!
+//! Invariants: a page acts only through [`Visit::ask`], with the person's token; `GET` changes nothing; a cookie
+//! counts for another method only from a page of this origin; the only script that may run is `assets/console.js`.
+
+mod assets;
+mod fields;
+mod frame;
+mod guard;
+pub mod limits;
+mod live;
+mod page;
+pub mod session;
+pub mod text;
+mod visit;
+mod widgets;
+
+pub use assets::assets;
+pub use fields::{Fields, Form, encode, link};
+pub use guard::{open_pages, pages};
+pub use page::{Answer, Page, Stop, done, download};
+pub use visit::{Person, Visit};
+pub use widgets::*;

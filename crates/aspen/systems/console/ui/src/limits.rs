@@ -1,0 +1,22 @@
+//! Limits of all pages.
+
+use std::time::Duration;
+
+/// Life of a session, unless its token ends first. Its row counts for the team's share.
+pub const SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
+/// Life of a link that logs in.
+pub const LINK_LIFE: Duration = Duration::from_secs(600);
+/// Life of a session that the cluster could not store, and that a logout therefore cannot end.
+pub const LOCAL_SESSION_LIFE: Duration = Duration::from_secs(3_600);
+/// Time for which a login waits for the store.
+pub const LOGIN_PATIENCE: Duration = Duration::from_secs(5);
+/// Fields of a form or a query.
+pub const MAX_FORM_FIELDS: usize = 512;
+/// Rows of a list on one page.
+pub const PAGE_ROWS: usize = 50;
+/// Pages that one member keeps up to date. Each is rendered again after [`LIVE_INTERVAL`].
+pub const MAX_LIVE_PAGES: usize = 128;
+/// The same for one team, and for all callers without a login together.
+pub const MAX_TEAM_LIVE_PAGES: usize = 16;
+/// Time between two looks at a live page.
+pub const LIVE_INTERVAL: Duration = Duration::from_millis(1_500);

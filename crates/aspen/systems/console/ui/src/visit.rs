@@ -1,0 +1,159 @@
+//! Who looks at a page, and the requests that the page sends for that person.
+
+use std::sync::Arc;
+
+use aspen_api::service::{BoxFuture, Origin, Services};
+use aspen_api::{ApiError, ErrorCode, Needs, Request};
+use aspen_auth::Verified;
+use aspen_door::HttpDoor;
+use aspen_part::{Site, TokenPolicy};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use net_door::Door;
+
+use crate::{Fields, Stop};
+
+const DOOR: Origin = Origin::Door(HttpDoor::NAME);
+
+/// The caller of a page.
+#[derive(Clone)]
+pub enum Person {
+    /// Has not logged in. Only [`open_pages`](crate::open_pages) get such a caller.
+    Stranger,
+    /// Has logged in with the ticket of a cluster that needs no tokens, and may do everything.
+    Trusted,
+    /// Has a valid token.
+    Holder(Bytes, Arc<Verified>),
+}
+
+impl Person {
+    /// Checks a token. `None` is for a caller that has proved the mesh's secret.
+    pub async fn of(site: &Site, token: Option<Bytes>) -> Result<Self, ApiError> {
+        match (token, site.ports.tokens.at(site.ports.host)) {
+            (Some(token), _) => {
+                Ok(Self::Holder(token.clone(), Arc::new((site.check_token)(DOOR, token).await?)))
+            }
+            (None, Some(TokenPolicy::Ignored | TokenPolicy::Optional)) => Ok(Self::Trusted),
+            (None, _) => Err(ApiError::new(
+                ErrorCode::Unauthorized,
+                "the console of this member needs a token",
+            )),
+        }
+    }
+
+    /// The record of the token.
+    pub fn token(&self) -> Option<&Bytes> {
+        if let Self::Holder(token, _) = self { Some(token) } else { None }
+    }
+
+    /// The team whose shares the person uses.
+    pub fn team(&self) -> Option<&str> {
+        if let Self::Holder(_, verified) = self { verified.team.as_deref() } else { None }
+    }
+
+    /// `UNAUTHORIZED` for a stranger.
+    pub fn require_login(&self) -> Result<(), ApiError> {
+        match self {
+            Self::Stranger => Err(ApiError::new(ErrorCode::Unauthorized, "")),
+            Self::Trusted | Self::Holder(..) => Ok(()),
+        }
+    }
+
+    /// `FORBIDDEN` unless the person has some rights.
+    pub fn require(&self, needs: &Needs<'_>) -> Result<(), ApiError> {
+        let Self::Holder(_, verified) = self else { return self.require_login() };
+        verified
+            .grant
+            .permits(needs)
+            .map(drop)
+            .map_err(|denied| ApiError::new(ErrorCode::Forbidden, denied.to_string()))
+    }
+
+    /// Whether the person may do everything.
+    pub fn is_admin(&self) -> bool {
+        self.require(&Needs::Admin("")).is_ok()
+    }
+}
+
+/// What the guard has found out about a request.
+#[derive(Clone)]
+pub(crate) struct Admission {
+    pub(crate) site: Arc<Site>,
+    pub(crate) person: Person,
+    pub(crate) session: Option<String>,
+    /// The path and the query.
+    pub(crate) address: String,
+}
+
+/// One request for a page. Handlers take it as an argument.
+#[derive(Clone)]
+pub struct Visit {
+    /// The caller.
+    pub person: Person,
+    /// The part of the address after `?`.
+    pub query: Fields,
+    /// The secret in the caller's cookie, if it is valid.
+    pub session: Option<String>,
+    /// The node. It has all rights: call [`Person::require`] before you use more than its clock and its tables.
+    pub site: Arc<Site>,
+    services: Services,
+}
+
+impl FromRequestParts<Services> for Visit {
+    type Rejection = Stop;
+
+    async fn from_request_parts(parts: &mut Parts, services: &Services) -> Result<Self, Stop> {
+        let unguarded =
+            || ApiError::new(ErrorCode::InternalError, "the page is no part of the console");
+        let Admission { site, person, session, .. } =
+            parts.extensions.get().cloned().ok_or_else(unguarded)?;
+        let query = Fields::parse(parts.uri.query().unwrap_or_default().as_bytes())?;
+        Ok(Self { person, query, session, site, services: services.clone() })
+    }
+}
+
+fn with_doubt(mut error: ApiError) -> ApiError {
+    if error.code == ErrorCode::Timeout {
+        error.message += ". The change may have happened: load the page again to see";
+    }
+    error
+}
+
+impl Visit {
+    /// Sends a request with the person's token. It is checked, counted and audited as if `aspen-cli` had sent it.
+    pub fn ask<R: Request>(&self, request: R) -> BoxFuture<'_, Result<R::Reply, ApiError>> {
+        Box::pin(async move {
+            self.person.require(&request.needs())?;
+            // A node that checks no tokens refuses all doors. The forge still knows people there by their tokens.
+            let is_checked_by_service =
+                self.site.ports.tokens == TokenPolicy::Ignored && request.needs().obeys_any_token();
+            let origin = if matches!(self.person, Person::Trusted) || is_checked_by_service {
+                Origin::Process
+            } else {
+                DOOR
+            };
+            let is_write = request.kind() == aspen_api::Kind::Write;
+            if is_write {
+                self.await_leader().await?;
+            }
+            let answer = self.services.of(origin).ask(self.person.token(), &request).await;
+            answer.map_err(|error| if is_write { with_doubt(error) } else { error })
+        })
+    }
+
+    /// A write to a leader that has just died cannot be repeated, but a read can.
+    async fn await_leader(&self) -> Result<(), ApiError> {
+        crate::session::SESSIONS.get(&self.site.store, &String::new()).await.map(drop)
+    }
+
+    /// Whether the token allows a request, so that a page can leave out its button.
+    pub fn may(&self, request: &impl Request) -> bool {
+        self.person.require(&request.needs()).is_ok()
+    }
+
+    /// The cluster's wall clock, in Unix milliseconds.
+    pub fn now_ms(&self) -> u64 {
+        self.site.member.wall().0
+    }
+}

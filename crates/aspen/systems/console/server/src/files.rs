@@ -1,4 +1,5 @@
-//! The files of `blob put`. As there, the hash of a file lets a person read it, and only administrators list files.
+//! The files of `blob put`. As there, the hash of a file lets a person read it, and only administrators list
+//! files.
 
 mod transfer;
 
@@ -34,7 +35,8 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/remove", post(remove))
 }
 
-/// Whether a system keeps its blobs by this name. No user may give or release it, in the console or on the mesh.
+/// Whether a system keeps its blobs by this name. No user may give or release it, in the console or on the
+/// mesh.
 pub fn is_reserved_blob_name(tables: &Tables, name: &str) -> bool {
     tables.all().iter().any(|table| table.blob_name() == Some(name))
         || name == aspen_blobs::large::NAME

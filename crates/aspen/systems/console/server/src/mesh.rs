@@ -1,5 +1,5 @@
-//! Blobs, logs and daemons know nodes and no tokens, and this node may do everything with them. So pages get them
-//! only here, after the check of the request with which `aspen-cli` asks for access.
+//! Blobs, logs and daemons know nodes and no tokens, and this node may do everything with them. So pages get
+//! them only here, after the check of the request with which `aspen-cli` asks for access.
 
 use std::collections::BTreeMap;
 

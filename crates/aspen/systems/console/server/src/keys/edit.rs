@@ -1,6 +1,7 @@
 //! Creates, changes and deletes keys.
 //!
-//! Invariants: a write compares the revision that the person saw; an untouched form keeps the bytes and the lifetime.
+//! Invariants: a write compares the revision that the person saw; an untouched form keeps the bytes and the
+//! lifetime.
 
 use aspen_api::kv::{
     Compare, CompareTarget, Item, Lifetime, ReadKey, Relation, Transact, WriteOperation,
@@ -73,7 +74,13 @@ pub(super) async fn change(visit: Visit) -> Answer {
     }
     let back = key_link("key", &key, None);
     let page = Page::new("Edit the key").under("Keys", "/keys").under(&key, &back);
-    with_command(page, "set", key.as_bytes(), &["--file", "FILE"]).show(form(
+    let more = match lifetime_of(&visit, &key, "").await? {
+        Lifetime::Forever {} => None,
+        Lifetime::Ttl { ttl_ms } => Some(format!("--ttl={}s", ttl_ms.div_ceil(1_000))),
+        Lifetime::Lease { lease_id } => Some(format!("--lease={lease_id}")),
+    };
+    let more: Vec<_> = ["--file", "FILE"].into_iter().chain(more.as_deref()).collect();
+    with_command(page, "set", key.as_bytes(), &more).show(form(
         &visit,
         hidden("key", &key),
         &item.value,

@@ -1,7 +1,7 @@
 //! Records the last day of this member, for the charts of the console.
 //!
-//! Invariants: it sends nothing and writes no row; a step in which the node did not run has no point; points leave
-//! by their count, so a clock that jumps ahead erases no history.
+//! Invariants: it sends nothing and writes no row; a step in which the node did not run has no point; points
+//! leave by their count, so a clock that jumps ahead erases no history.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! The requests of the console: its own, and those for the overview, which need the whole node.
 //!
-//! Invariants: no answer waits for a silent member, since looks run in the background; at most one look runs, and
-//! none without a viewer; an old verdict is never given as the current one.
+//! Invariants: no answer waits for a silent member, since looks run in the background; at most one look runs,
+//! and none without a viewer; an old verdict is never given as the current one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,8 +10,12 @@ use aspen_api::ApiError;
 use aspen_api::cluster::ClusterMember;
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::status::ClusterStatus;
-use aspen_console::limits::MAX_DRAWN_MEMBERS;
-use aspen_console::{FAMILY, GetMemberReport, GetOverview, MemberReport, Overview, RoundTrip};
+use aspen_backup::ListBackupSchedules;
+use aspen_backup::limits::{MAX_BACKUP_SCHEDULES, MAX_TEXT_BYTES};
+use aspen_console::limits::{MAX_BACKUP_TEXT_BYTES, MAX_DRAWN_MEMBERS, MAX_SHOWN_BACKUPS};
+use aspen_console::{
+    BackupStatus, Backups, FAMILY, GetMemberReport, GetOverview, MemberReport, Overview, RoundTrip,
+};
 use aspen_part::Site;
 use net_health::Verdict;
 use net_types::lock;
@@ -20,7 +24,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
 use super::history::{FILE, Stored, record};
-use super::poll::FRESH;
+use super::poll::{FRESH, PATIENCE};
 use super::{ClusterAccess, StatusService, shown};
 
 /// Time for which a look is shown while the next one runs.
@@ -28,10 +32,14 @@ const USABLE: Duration = Duration::from_secs(10);
 /// Time for which a viewer waits for the next look, with a usable look and without one.
 const WAITS: [Duration; 2] = [Duration::from_millis(30), Duration::from_millis(300)];
 
+const _: () =
+    assert!(MAX_BACKUP_SCHEDULES <= MAX_SHOWN_BACKUPS && MAX_TEXT_BYTES <= MAX_BACKUP_TEXT_BYTES);
+
 struct Look {
     ended: Instant,
     report: Arc<(ClusterStatus, Verdict)>,
     members: Vec<MemberReport>,
+    backups: Option<Backups>,
 }
 
 /// Answers the family of the console.
@@ -48,6 +56,19 @@ fn drawn_members(reach: &ClusterAccess) -> Vec<ClusterMember> {
     members.sort_by_key(|member| (!member.is_voter, member.node_id));
     members.truncate(MAX_DRAWN_MEMBERS);
     members
+}
+
+async fn backups(reach: ClusterAccess) -> Option<Backups> {
+    let listed = tokio::time::timeout(PATIENCE, reach.own.call(None, ListBackupSchedules {})).await;
+    let schedules = listed.ok()?.ok()?.schedules.into_iter().map(|it| BackupStatus {
+        location: it.location,
+        cron: it.cron,
+        timezone: it.timezone,
+        due_ms: it.due_ms,
+        last_backup_ms: it.last_backup_ms,
+        failure: it.failure,
+    });
+    Some(Backups { schedules: schedules.collect() })
 }
 
 impl ConsoleService {
@@ -113,12 +134,18 @@ impl ConsoleService {
                 reach.ask(&member, GetMemberReport {}).await.unwrap_or(remembered)
             });
         }
+        let backups = tokio::spawn(backups(cluster.reach.clone()));
         let report = match self.younger_than(USABLE) {
             Some(_) => cluster.poll().await,
             None => cluster.poll_without_rates().await,
         };
-        let members = asked.join_all().await;
-        self.last.send_replace(Some(Arc::new(Look { ended: Instant::now(), report, members })));
+        let (members, backups) = (asked.join_all().await, backups.await.ok().flatten());
+        self.last.send_replace(Some(Arc::new(Look {
+            ended: Instant::now(),
+            report,
+            members,
+            backups,
+        })));
     }
 
     async fn overview(self: Arc<Self>, request: GetOverview) -> Result<Overview, ApiError> {
@@ -137,6 +164,7 @@ impl ConsoleService {
         let Some(look) = self.younger_than(USABLE) else { return Ok(Overview::default()) };
         Ok(Overview {
             status: Some(shown(&look.report, request.has_names)?),
+            backups: look.backups.clone().filter(|_| request.has_names),
             members: look.members.clone(),
         })
     }

@@ -33,7 +33,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// Time between two samples, if there is no earlier one.
 const BETWEEN: Duration = Duration::from_millis(300);
 /// Time for a member to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// Members that are asked; a page with more helps no one.
 const MAX_ASKED: usize = 100;
 

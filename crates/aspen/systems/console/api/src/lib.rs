@@ -4,7 +4,9 @@ pub mod limits;
 mod overview;
 
 use aspen_api::{Kind, Needs, SecretText, record, request};
-pub use overview::{History, MemberReport, Overview, Point, RoundTrip, Timeline};
+pub use overview::{
+    BackupStatus, Backups, History, MemberReport, Overview, Point, RoundTrip, Timeline,
+};
 
 /// The family of these requests.
 pub const FAMILY: u16 = 810;
@@ -31,7 +33,7 @@ request! {
 
     /// Asks a member for its latest look at all members. Unlike `GetStatus`, it waits for no silent member.
     pub struct GetOverview {
-        /// Whether the status names locks, queues, services, plugins and jobs.
+        /// Whether the answer names backups, locks, queues, services, plugins and jobs.
         pub has_names: bool,
     }
     number: FAMILY, 1;

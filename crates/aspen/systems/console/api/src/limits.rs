@@ -8,3 +8,7 @@ pub const HISTORY_POINTS: usize = 90;
 pub const MAX_DRAWN_MEMBERS: usize = 8;
 /// Bytes of the name of a zone.
 pub const MAX_ZONE_BYTES: usize = 1_024;
+/// Schedules of backups: all that a cluster can have.
+pub const MAX_SHOWN_BACKUPS: usize = 16;
+/// Bytes of each of their texts.
+pub const MAX_BACKUP_TEXT_BYTES: usize = 512;

@@ -3,7 +3,10 @@
 use aspen_api::status::StatusResult;
 use aspen_api::{MemberId, record};
 
-use crate::limits::{HISTORY_POINTS, HISTORY_STEPS_MS, MAX_DRAWN_MEMBERS, MAX_ZONE_BYTES};
+use crate::limits::{
+    HISTORY_POINTS, HISTORY_STEPS_MS, MAX_BACKUP_TEXT_BYTES, MAX_DRAWN_MEMBERS, MAX_SHOWN_BACKUPS,
+    MAX_ZONE_BYTES,
+};
 
 const TIMELINES: usize = HISTORY_STEPS_MS.len();
 
@@ -63,11 +66,35 @@ record! {
         pub history: History,
     }
 
+    /// A schedule of backups.
+    pub struct BackupStatus {
+        /// Where they go.
+        pub location: String [MAX_BACKUP_TEXT_BYTES],
+        /// A cron expression.
+        pub cron: String [MAX_BACKUP_TEXT_BYTES],
+        /// Its time zone.
+        pub timezone: String [MAX_BACKUP_TEXT_BYTES],
+        /// When the next backup is due, in Unix milliseconds.
+        pub due_ms: u64,
+        /// When the last complete backup began, in Unix milliseconds.
+        pub last_backup_ms: Option<u64>,
+        /// Why the last attempt has failed.
+        pub failure: Option<String> [MAX_BACKUP_TEXT_BYTES],
+    }
+
+    /// All schedules of backups.
+    pub struct Backups {
+        /// By location.
+        pub schedules: Vec<BackupStatus> [MAX_SHOWN_BACKUPS],
+    }
+
     /// The answer to [`GetOverview`](crate::GetOverview).
     #[derive(Default)]
     pub struct Overview {
         /// A `ClusterStatus`; absent while the member still waits for others. Ask again then.
         pub status: Option<StatusResult>,
+        /// Absent without names, or if the leader has not listed them.
+        pub backups: Option<Backups>,
         /// In no order. Of a silent member, the history that it has last told, if any.
         pub members: Vec<MemberReport> [MAX_DRAWN_MEMBERS],
     }

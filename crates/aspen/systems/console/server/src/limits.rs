@@ -14,8 +14,6 @@ pub const MAX_SHOWN_SQL_ROWS: usize = 1_000;
 pub const MAX_SHOWN_SQL_BYTES: usize = 2 << 20;
 /// The time limit of such a query.
 pub const SQL_PAGE_TIME_MS: u64 = 30_000;
-/// Time for which the overview waits for the leader's list of backups.
-pub const OVERVIEW_PATIENCE: Duration = Duration::from_millis(500);
 /// Actions on the overview.
 pub const LATEST_ACTIONS: usize = 5;
 /// Actions that one search of the audit reads. A link then continues the search.

@@ -6,12 +6,10 @@ mod charts;
 mod lists;
 mod map;
 
-use aspen_api::cluster::GetLeader;
 use aspen_api::service::Services;
 use aspen_api::status::{ClusterStatus, MemberStatus};
 use aspen_api::{ApiError, ErrorCode};
-use aspen_backup::ListBackupSchedules;
-use aspen_console::{GetOverview, MemberReport};
+use aspen_console::{Backups, GetOverview, MemberReport};
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{Answer, Page, Visit, alert, commands};
 use axum::http::Uri;
@@ -22,7 +20,6 @@ use maud::{Markup, html};
 use net_console::{Number, age, size};
 
 use crate::audit::{self, MeshAudit};
-use crate::limits::OVERVIEW_PATIENCE;
 
 /// Stands for a number that is not known.
 const UNKNOWN: &str = "–";
@@ -65,12 +62,11 @@ fn drawn<'o>(status: &'o ClusterStatus, reports: &'o [MemberReport]) -> Vec<Draw
 
 async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> Answer {
     visit.person.require_login()?;
-    let (overview, administration) = tokio::join!(
-        visit.ask(GetOverview { has_names: visit.person.is_admin() }),
-        administration(&visit, &mesh)
-    );
-    let (overview, page) =
-        (overview?, Page::new("Overview").command(["cluster", "health"]).command(["top"]));
+    let has_names = visit.person.is_admin();
+    let (overview, actions) =
+        tokio::join!(visit.ask(GetOverview { has_names }), audit::latest(&visit, &mesh));
+    let overview = overview?;
+    let page = Page::new("Overview").command(["cluster", "health"]).command(["top"]);
     let Some(status) = &overview.status else {
         return page.show(html! { div #overview data-live {
             section.verdict { h2 { "Checking" } p { "Not all members have answered yet. " a href="" { "Look again" } } }
@@ -86,7 +82,10 @@ async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> Answer {
         div.halves { (map::map(&members, status.member_count)) (numbers(&status)) }
         section { (charts::charts(&members, &visit.query.text("last")?, visit.now_ms())?) }
         section { h2 { "Members" } (lists::members(&status)) }
-        (administration)
+        @if has_names { div.halves {
+            section #backups { h2 { "Backups" } (backups(overview.backups.as_ref(), visit.now_ms())) }
+            section #actions { h2 { a href="/audit" { "Latest actions" } } (actions.unwrap_or_else(|error| alert(&error))) }
+        } }
         (lists::others(&status))
         p { small {
             "Seen from " (own.map_or_else(|| format!("node {}", status.seen_by), |own| visible(&own.name)))
@@ -147,28 +146,16 @@ fn numbers(status: &ClusterStatus) -> Markup {
     } }
 }
 
-async fn administration(visit: &Visit, mesh: &MeshAudit) -> Markup {
-    if !visit.person.is_admin() {
-        return html! {};
-    }
-    let (backups, actions) = tokio::join!(backups(visit), audit::latest(visit, mesh));
-    html! { div.halves {
-        section #backups { h2 { "Backups" } (backups.unwrap_or_else(|error| alert(&error))) }
-        section #actions { h2 { a href="/audit" { "Latest actions" } } (actions.unwrap_or_else(|error| alert(&error))) }
-    } }
-}
-
-async fn backups(visit: &Visit) -> Result<Markup, ApiError> {
-    let unknown = || ApiError::new(ErrorCode::Timeout, "cannot tell: no leader has answered");
-    visit.ask(GetLeader {}).await?.leader.ok_or_else(unknown)?;
-    let listed = tokio::time::timeout(OVERVIEW_PATIENCE, visit.ask(ListBackupSchedules {})).await;
-    let (schedules, now_ms) = (listed.map_err(|_| unknown())??.schedules, visit.now_ms());
-    Ok(html! { ul.box.feed {
+fn backups(backups: Option<&Backups>, now_ms: u64) -> Markup {
+    let Some(Backups { schedules }) = backups else {
+        return html! { p.alert.warn { "Cannot tell: no leader has listed them." } };
+    };
+    html! { ul.box.feed {
         @if schedules.is_empty() { li {
             p { "No backup is scheduled. This command shows how to begin:" }
             (commands(&["aspen-cli backup schedule --help"]))
         } }
-        @for it in &schedules { li {
+        @for it in schedules { li {
             b.grow { (visible(&it.location)) }
             @match it.last_backup_ms {
                 Some(at_ms) => span.good[it.failure.is_none()] { "Saved " (when(at_ms, now_ms)) },
@@ -180,5 +167,5 @@ async fn backups(visit: &Visit) -> Result<Markup, ApiError> {
             }
             @if let Some(failure) = &it.failure { p.bad { "The last attempt has failed: " (visible(failure)) } }
         } }
-    } })
+    } }
 }

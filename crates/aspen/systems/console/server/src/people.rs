@@ -119,7 +119,7 @@ async fn list(visit: Visit) -> Answer {
         @if !found.is_empty() {
             (table(&["Name", "Kind", "Rights", " Tokens", "Last token ends", "Added"], rows))
         } @else if has_logins(&visit) {
-            (empty("Nobody found", "Each person gets a login of their own.", &["aspen-cli user add alice --role developer"]))
+            (empty("No names found", "Each person gets a login of their own.", &["aspen-cli user add alice --role developer"]))
         }
         (pager(None, next))
     })
@@ -169,7 +169,7 @@ async fn new(visit: Visit) -> Answer {
     let page = page.command(["user", "add", "alice", "--role", "developer"]);
     page.command(["token", "create", "billing", "--capability", "read:billing/"]).show(html! {
         form.card.stack.narrow method="post" action="/people/add" {
-            label { "Name" input name="name" placeholder="alice" required autofocus autocapitalize="none" autocomplete="off"; }
+            label { "Name" input name="name" required autofocus autocapitalize="none" autocomplete="off"; }
             label { "Kind" select name="is_person" { option value="true" { "Person" } option value="false" { "Program" } } }
             label { "Role" select name="role" {
                 option value="viewer" { "Viewer: reads keys, logs and repositories" }
@@ -177,7 +177,7 @@ async fn new(visit: Visit) -> Answer {
                 option value="admin" { "Admin: may do everything" }
                 option value="" { "None: has only the rights below" }
             } }
-            label { "Further rights, one on each line" textarea name="rights" rows="3" placeholder="read:billing/" {} }
+            label { "Further rights, one on each line, such as read:billing/" textarea name="rights" rows="3" {} }
             (life_field())
             div { button.primary { "Add" } }
         }

@@ -3,6 +3,7 @@
 mod build;
 mod cache;
 mod path;
+mod source;
 
 use aspen_client::Client;
 use aspen_nix::NixRemoved;

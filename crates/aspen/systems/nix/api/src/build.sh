@@ -49,6 +49,21 @@ else
     echo "cannot read the cache, so this build runs without it. A private cache needs a secret with the field nix_token" >&2
 fi
 
+# Unpacked files have new dates. Nix would take them for changes, or for the flake's lastModified.
+commit=${CI_COMMIT:-}
+if [ -d .git ]; then
+    command -v git >/dev/null || fail "this worker has no git, which Nix needs for this flake. Install it there"
+    git update-index -q --refresh || true
+elif [ ${#commit} = 40 ] && [ "$1" = -- ]; then
+    find . -exec touch -h -d @1 {} +
+    [ $# -gt 1 ] || set -- -- .
+    for word; do
+        shift
+        case $word in . | .#*) word="path:.?rev=$commit${word#.}" ;; esac
+        set -- "$@" "$word"
+    done
+fi
+
 # Nix turns caches off on a machine that has only a loopback interface, unless the option is explicit.
 nix build --option substitute true --fallback --print-build-logs --json --out-link "$own/result" "$@" >"$ASPEN_RESULT"
 results=$(set +f; readlink "$own"/result*) || fail "the build has no results"

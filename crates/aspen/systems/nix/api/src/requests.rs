@@ -75,7 +75,7 @@ record! {
         pub path: StorePath,
         /// The size of its unpacked archive.
         pub bytes: u64,
-        /// The team that has uploaded it; absent for an administrator.
+        /// The team or administrator that has uploaded it; absent without a token.
         pub uploaded_by: Option<String> [MAX_TEAM_BYTES],
         /// When it was uploaded, Unix milliseconds.
         pub uploaded_at_ms: u64,
@@ -134,7 +134,7 @@ request! {
     reply: NixCache;
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Admin, Scope::NixCaches, &it.cache);
-    audit: |it| format!("create the Nix cache {}{}", it.cache, it.changes.audience());
+    audit: |it| format!("create the Nix cache {}{}", it.cache, it.changes.listed());
 
     /// Changes the settings of a cache.
     pub struct ChangeNixCache {
@@ -147,7 +147,7 @@ request! {
     reply: NixCache;
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Admin, Scope::NixCaches, &it.cache);
-    audit: |it| format!("change the Nix cache {}{}", it.cache, it.changes.audience());
+    audit: |it| format!("change the Nix cache {}{}", it.cache, it.changes.listed());
 
     /// Reads a cache's settings and size.
     pub struct ShowNixCache {
@@ -177,7 +177,7 @@ request! {
     needs: |it| Needs::role(Role::Admin, Scope::NixCaches, &it.cache);
     audit: |it| format!("remove the Nix cache {}", it.cache);
 
-    /// Replaces a cache's key. Present paths also keep their last signature.
+    /// Replaces a cache's key. The key before it still signs the present paths.
     pub struct RotateNixKey {
         /// The cache's name.
         pub cache: String [MAX_NIX_CACHE_NAME_BYTES],
@@ -199,6 +199,7 @@ request! {
     reply: NixRemoved;
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Admin, Scope::NixCaches, &it.cache);
+    audit: |it| (!it.is_dry_run).then(|| format!("remove old paths from the Nix cache {}", it.cache));
 
     /// Lists the paths of a cache.
     pub struct ListNixPaths {
@@ -241,6 +242,7 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Write, Scope::NixCaches, &it.cache);
+    audit: |it| format!("{} {} in the Nix cache {}", if it.is_pinned { "pin" } else { "unpin" }, it.hash, it.cache);
 
     /// Checks, signs and adds a path whose archive was uploaded over HTTP. `CONFLICT` if the cache has it with
     /// other contents, or lacks its archive or a dependency.
@@ -277,7 +279,21 @@ request! {
 }
 
 impl NixChanges {
-    fn audience(&self) -> &'static str {
-        self.is_public.map_or("", |is_public| if is_public { ": public" } else { ": private" })
+    /// The end of a line in the audit.
+    fn listed(&self) -> String {
+        let limit = |name: &str, value: Option<u64>, unit: &str| match value? {
+            0 => Some(format!("{name} none")),
+            value => Some(format!("{name} {value} {unit}")),
+        };
+        let all = [
+            self.is_public.map(|is_public| if is_public { "public" } else { "private" }.to_owned()),
+            self.priority.map(|priority| format!("priority {priority}")),
+            limit("max age", self.max_age_ms, "ms"),
+            limit("max size", self.max_bytes, "bytes"),
+            limit("min age", self.min_age_ms, "ms"),
+            limit("max path size", self.max_path_bytes, "bytes"),
+        ];
+        let text = all.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        if text.is_empty() { text } else { format!(": {text}") }
     }
 }

@@ -81,6 +81,7 @@ pub(crate) async fn create(
         },
         team: rows::own_team(),
         key: key.number,
+        previous_key: None,
         next_number: 0,
         references: 0,
         is_removed: false,
@@ -126,10 +127,11 @@ pub(crate) async fn rotate(
 ) -> Result<NixCache, ApiError> {
     let name = &request.cache;
     let _turn = caches.turn(name).await;
-    let old = caches.read(name).await?.key;
+    let old = caches.read(name).await?.previous_key;
     let key = &caches.create_key(name).await?;
     let stored = caches.site.update(caller.request_id, |txn| async move {
         let mut row = rows::cache(&txn, name).await?;
+        row.previous_key = Some(row.key);
         (row.key, row.about.public_key) = (key.number, key.public_key.clone());
         txn.set(&CACHES, name, &row);
         Ok(row)
@@ -137,7 +139,7 @@ pub(crate) async fn rotate(
     let stored = stored.await;
     caches.delete_if_unused(name, key, stored.as_ref().map(|row| row.key)).await;
     let stored = stored?;
-    if stored.key == key.number {
+    if let Some(old) = old.filter(|_| stored.key == key.number) {
         caches.delete_key(name, old).await;
     }
     Ok(stored.about)
@@ -239,7 +241,9 @@ impl Caches {
             self.delete_some(&txn, &USES, name).await?;
             self.delete_some(&txn, &UPLOADS, name).await?;
             if !txn.has_writes() {
-                self.delete_key(name, row.key).await;
+                for key in row.previous_key.into_iter().chain([row.key]) {
+                    self.delete_key(name, key).await;
+                }
                 txn.delete(&CACHES, name);
             }
             txn.commit().await?;

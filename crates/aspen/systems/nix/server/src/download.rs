@@ -4,7 +4,8 @@
 
 use std::ops::Range;
 
-use aspen_api::ApiError;
+use aspen_api::team::{self, TeamName};
+use aspen_api::{ApiError, ErrorCode};
 use aspen_nix::{PathHash, Sha256};
 use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use aspen_transfers::{Outgoing, SendError};
@@ -12,10 +13,12 @@ use axum::body::{Body, to_bytes};
 use axum::http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
+use net_blobs::BlobError::{Incomplete, Malformed, NotFound};
 
 use crate::http::{Call, Opened};
 use crate::rows::{PATHS, PathKey, PathRow, USES, no_path};
-use crate::unavailable;
+use crate::{Caches, unavailable};
 
 /// The bytes that a header asks for (RFC 9110); an empty range if there are none. `None` for a header that a
 /// server may ignore, such as one with several ranges.
@@ -25,6 +28,23 @@ fn range(header: &str, len: u64) -> Option<Range<u64>> {
         (first, "") => first.parse().ok()?..len,
         (first, last) => first.parse().ok()?..last.parse::<u64>().ok()?.saturating_add(1).min(len),
     })
+}
+
+/// Notes that an archive is lost. After a failure, the next download notes it again.
+async fn note_loss(caches: &Caches, key: &PathKey) {
+    let txn = caches.site.transactor().begin();
+    if let Ok(Some(row @ PathRow { is_lost: false, .. })) = txn.get(&PATHS, key).await {
+        store(&txn, key, &PathRow { is_lost: true, ..row }).await;
+    }
+}
+
+/// Tries once to write a row, in the share of its uploader.
+async fn store(txn: &aspen_table::Txn, key: &PathKey, row: &PathRow) {
+    txn.set(&PATHS, key, row);
+    let team = row.team.as_deref().map(TeamName::new);
+    if let Err(error) = team::scope(team, Box::pin(txn.commit())).await {
+        tracing::debug!(%error, "cannot update a Nix path");
+    }
 }
 
 impl Call {
@@ -51,28 +71,37 @@ impl Call {
     ) -> Result<Response, ApiError> {
         let key = (self.cache.clone(), path);
         let mut row = self.use_path(opened, &key).await?;
+        if row.is_lost && opened.access.as_ref().is_some_and(|access| access.may_write) {
+            // So `nix copy` uploads it again.
+            return Err(no_path(&key));
+        }
         if row.key != opened.cache.key {
-            self.sign_again(opened, &key, &mut row).await?;
+            match self.sign_again(opened, &key, &mut row).await {
+                // While the keys are sealed, the stored signatures still serve the clients that trust them.
+                Err(error) if error.code == ErrorCode::ServiceUnavailable => {}
+                signed => signed?,
+            }
         }
         Ok(([(CONTENT_TYPE, "text/x-nix-narinfo")], row.info.to_text(&row.signatures))
             .into_response())
     }
 
-    /// Adds the signature of the cache's new key. If the row is not stored, the next download signs again.
+    /// Signs with the cache's last two keys. If the row is not stored, the next download signs again.
     async fn sign_again(
         &self,
         opened: &Opened,
         key: &PathKey,
         row: &mut PathRow,
     ) -> Result<(), ApiError> {
-        row.signatures.truncate(1);
-        row.signatures.insert(0, self.caches.sign(&opened.cache, &row.info).await?);
-        row.key = opened.cache.key;
-        opened.rows.set(&PATHS, key, row);
-        let team = row.uploaded_by.as_deref().map(aspen_api::team::TeamName::new);
-        if let Err(error) = aspen_api::team::scope(team, Box::pin(opened.rows.commit())).await {
-            tracing::debug!(%error, "cannot store a new signature of a Nix path");
+        let mut signatures = Vec::new();
+        for number in [opened.cache.key].into_iter().chain(opened.cache.previous_key) {
+            signatures.push(match row.signatures.first() {
+                Some(stored) if number == row.key => stored.clone(),
+                _ => self.caches.sign(&self.cache, number, &row.info).await?,
+            });
         }
+        (row.key, row.signatures) = (opened.cache.key, signatures);
+        store(&opened.rows, key, row).await;
         Ok(())
     }
 
@@ -98,8 +127,9 @@ impl Call {
             asked.map(|it| [(CONTENT_RANGE, format!("bytes {}-{}/{len}", it.start, it.end - 1))]);
         let status = if part.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
         let length = [(CONTENT_LENGTH, range.end - range.start)];
-        let Some(body) = self.body(opened, data, range).await? else {
-            let text = "the archive is lost. Remove the path with `aspen-cli nix path rm`, and upload it again\n";
+        let Some(body) = self.body(opened, key.clone(), data, range).await? else {
+            note_loss(&self.caches, &key).await;
+            let text = "the archive is lost. Upload the path again with `nix copy --refresh`\n";
             return Ok((StatusCode::GONE, text).into_response());
         };
         let kind = [(CONTENT_TYPE, "application/x-nix-nar"), (ACCEPT_RANGES, "bytes")];
@@ -110,6 +140,7 @@ impl Call {
     async fn body(
         &self,
         opened: &Opened,
+        key: PathKey,
         data: net_blobs::Part,
         range: Range<u64>,
     ) -> Result<Option<Body>, ApiError> {
@@ -123,8 +154,18 @@ impl Call {
             true => None,
             false => Some(self.transfer(budget).download(data.bytes).await.map_err(unavailable)?),
         };
+        let shared = std::sync::Arc::new((caches.clone(), key));
+        let watch = move |piece: Result<bytes::Bytes, net_blobs::BlobError>| {
+            let shared = shared.clone();
+            async move {
+                if matches!(piece, Err(NotFound(_) | Incomplete(_) | Malformed(_))) {
+                    Box::pin(note_loss(&shared.0, &shared.1)).await;
+                }
+                piece
+            }
+        };
         let body = match Outgoing::start(&caches.site.blobs, data, range, reservation).await {
-            Ok(pieces) => Body::from_stream(pieces),
+            Ok(pieces) => Body::from_stream(pieces.then(watch)),
             Err(SendError::Lost(_)) => return Ok(None),
             Err(error) => return Err(unavailable(error)),
         };

@@ -9,6 +9,7 @@ use aspen_api::{ApiError, ErrorCode, Revision};
 use aspen_nix::{NixSettings, PathHash};
 use aspen_table::AnyStore;
 
+use crate::limits::MAX_NIX_SKIPPED_REFERENCES;
 use crate::rows::{PATHS, USES};
 
 /// A path.
@@ -83,7 +84,7 @@ impl Graph {
         added
     }
 
-    /// Keeps pinned and recent paths, and then the most recently used paths until a limit is reached.
+    /// Keeps pinned and recent paths, and then the most recently used paths that fit into the limits.
     pub(crate) fn keep_within(&mut self, settings: &NixSettings, now_ms: u64) {
         let mut order: Vec<_> = (0..self.nodes.len()).collect();
         order.sort_by_key(|place| {
@@ -91,17 +92,27 @@ impl Graph {
             Reverse((node.is_pinned, node.used_at_ms, node.number))
         });
         let exceeds = |value: u64, limit: u64| limit != 0 && value > limit;
-        let mut bytes = 0;
+        let (mut bytes, mut skipped) = (0, 0);
         for place in order {
-            let age_ms = now_ms.saturating_sub(self.nodes[place].used_at_ms);
-            let must_stay = self.nodes[place].is_pinned || age_ms < settings.min_age_ms;
+            let node = &self.nodes[place];
+            let (age_ms, is_pinned) = (now_ms.saturating_sub(node.used_at_ms), node.is_pinned);
+            let must_stay = is_pinned || age_ms < settings.min_age_ms;
+            let is_costly = skipped > MAX_NIX_SKIPPED_REFERENCES
+                && node.dependencies.iter().any(|other| !self.nodes[*other].is_kept);
+            let is_large = exceeds(bytes + node.bytes, settings.max_bytes);
+            if !must_stay && (is_costly || is_large || exceeds(age_ms, settings.max_age_ms)) {
+                continue;
+            }
             let added = self.keep(place);
-            bytes += self.bytes_of(&added);
-            if !must_stay
-                && (exceeds(age_ms, settings.max_age_ms) || exceeds(bytes, settings.max_bytes))
-            {
-                added.into_iter().for_each(|place| self.nodes[place].is_kept = false);
-                return;
+            let more = self.bytes_of(&added);
+            if !must_stay && exceeds(bytes + more, settings.max_bytes) {
+                for place in added {
+                    self.nodes[place].is_kept = false;
+                    skipped += self.nodes[place].dependencies.len();
+                }
+            } else if is_pinned || !exceeds(more, settings.max_bytes) {
+                // A recent closure that can never fit leaves later, so it must not push out the others.
+                bytes += more;
             }
         }
     }

@@ -25,7 +25,7 @@ use axum::{Extension, Router};
 use net_door::Door;
 use tokio::time::timeout;
 
-use crate::limits::NIX_LOOKUP_PATIENCE;
+use crate::limits::{NIX_LOOKUP_PATIENCE, NIX_RIGHT_CHECK_INTERVAL};
 use crate::rows::{self, CACHES, CacheRow, PATHS, USES};
 use crate::{Caches, unavailable};
 
@@ -160,10 +160,27 @@ impl Call {
         Ok(Opened { cache: cache?, rows, access })
     }
 
+    fn no_writer(&self) -> ApiError {
+        let text = format!("an upload needs a token with nix-write:{}", self.cache);
+        ApiError::new(ErrorCode::Forbidden, text)
+    }
+
+    /// Ends when the caller has lost its right to upload.
+    pub(crate) async fn revoked(&self) -> ApiError {
+        use ErrorCode::{Forbidden, Unauthorized};
+        loop {
+            tokio::time::sleep(NIX_RIGHT_CHECK_INTERVAL).await;
+            match self.ask(CheckNixAccess { cache: self.cache.clone() }).await {
+                Ok(access) if !access.may_write => return self.no_writer(),
+                Err(error) if matches!(error.code, Forbidden | Unauthorized) => return error,
+                _ => {}
+            }
+        }
+    }
+
     async fn put(&self, opened: Opened, file: File, body: Body) -> Result<(), ApiError> {
         let Some(access) = opened.access.filter(|access| access.may_write) else {
-            let text = format!("an upload needs a token with nix-write:{}", self.cache);
-            return Err(ApiError::new(ErrorCode::Forbidden, text));
+            return Err(self.no_writer());
         };
         match file {
             File::Upload => self.upload(&opened.cache, access.team.as_deref(), body).await,

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use data_encoding::BASE64;
 
 use crate::Caches;
-use crate::rows::CacheRow;
 
 /// A key that no cache has yet.
 pub(crate) struct NewKey {
@@ -75,10 +74,11 @@ impl Caches {
 
     pub(crate) async fn sign(
         &self,
-        cache: &CacheRow,
+        cache: &str,
+        number: u64,
         info: &NarInfo,
     ) -> Result<Signature, ApiError> {
-        let name = key_name(&cache.about.name, cache.key);
+        let name = key_name(cache, number);
         Ok(Signature {
             text: self.use_key(name, KeyAction::Sign, info.fingerprint().into()).await?,
         })

@@ -35,6 +35,7 @@ use crate::limits::{NIX_DOWNLOADS_MIB, NIX_PUBLIC_DOWNLOADS_MIB, NIX_UPLOADS_MIB
 struct Caches {
     site: Site,
     uploads: Arc<Transfers>,
+    team_uploads: upload::Shares,
     downloads: Arc<Transfers>,
     /// For callers without a token, so that they cannot delay the others.
     public_downloads: Arc<Transfers>,
@@ -53,6 +54,7 @@ impl Caches {
             uploads: Transfers::new(NIX_UPLOADS_MIB).into(),
             downloads: Transfers::new(NIX_DOWNLOADS_MIB).into(),
             public_downloads: Transfers::new(NIX_PUBLIC_DOWNLOADS_MIB).into(),
+            team_uploads: upload::Shares::default(),
             uses: uses::Pending::default(),
             turns: Default::default(),
             creating: Mutex::default(),

@@ -12,6 +12,12 @@ pub const NIX_BATCH_PATHS: usize = 400;
 pub const MAX_NIX_WINDOW_MIB: u32 = 16;
 /// Memory of all uploads, in MiB. A compressed upload reserves 40 MiB, and another upload 8 MiB.
 pub const NIX_UPLOADS_MIB: u32 = 640;
+/// The part of that memory that one team gets. It is below the share of one address.
+pub const NIX_TEAM_UPLOADS_MIB: u32 = 440;
+/// Time between two checks of the right of a running upload.
+pub const NIX_RIGHT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// References that a collection follows in closures that do not fit. It then tries only single paths.
+pub const MAX_NIX_SKIPPED_REFERENCES: usize = 100_000_000;
 /// Memory of all downloads with a token, in MiB. Each reserves up to 8 MiB.
 pub const NIX_DOWNLOADS_MIB: u32 = 256;
 /// The same for downloads without a token.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use aspen_api::cluster::Done;
+use aspen_api::limits::MAX_TEAM_BYTES;
 use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_nix::limits::MAX_NIX_PAGE_PATHS;
@@ -18,13 +19,38 @@ use crate::{Caches, conflict};
 
 pub(crate) async fn add(
     caches: Arc<Caches>,
-    _: Caller,
+    caller: Caller,
     request: AddNixPath,
 ) -> Result<Done, ApiError> {
     let (info, url) = NarInfo::parse(&request.narinfo)?;
+    let by = uploader(&caches, caller).await;
     let _turn = caches.turn(&request.cache).await;
-    caches.site.transactor().run(|txn| caches.add(txn, &request.cache, info.clone(), url)).await?;
+    caches
+        .site
+        .transactor()
+        .run(|txn| caches.add(txn, &request.cache, info.clone(), url, by.clone()))
+        .await?;
     Ok(Done {})
+}
+
+/// The caller's team. An administrator has none, but its token has a holder.
+async fn uploader(caches: &Caches, caller: Caller) -> Option<String> {
+    if let Some(team) = rows::own_team() {
+        return Some(team);
+    }
+    let token = caller.token?.0;
+    let holder = (caches.site.check_token)(caller.origin, token).await.ok()?.holder;
+    let fitting = holder.char_indices().take_while(|(at, it)| at + it.len_utf8() <= MAX_TEAM_BYTES);
+    Some(fitting.map(|(_, it)| it).collect())
+}
+
+fn other_contents(cache: &str, old: &PathRow) -> ApiError {
+    let path = &old.info.path;
+    let advice = match old.is_lost {
+        true => format!("They are lost. First run: aspen-cli nix path rm {cache} {}", path.hash),
+        false => "It keeps them. Run `nix copy` with --refresh, which skips this path".to_owned(),
+    };
+    conflict(format!("the cache has {path} with other contents. {advice}"))
 }
 
 impl Caches {
@@ -34,6 +60,7 @@ impl Caches {
         name: &str,
         info: NarInfo,
         url: &str,
+        uploaded_by: Option<String>,
     ) -> Result<(), ApiError> {
         let (key, upload) = ((name.to_owned(), info.path.hash), (name.to_owned(), url.to_owned()));
         txn.load(vec![CACHES.key(&key.0)?, PATHS.key(&key)?, UPLOADS.key(&upload)?]).await?;
@@ -43,21 +70,24 @@ impl Caches {
         let upload = txn.get(&UPLOADS, &upload).await?.ok_or_else(absent)?;
         let info = info.verified(&upload.facts)?;
         if let Some(old) = txn.get(&PATHS, &key).await? {
-            if old.info.fingerprint() == info.fingerprint() {
-                return self.require(txn, name, &[&info.path]).await;
+            if old.info.fingerprint() != info.fingerprint() {
+                return Err(other_contents(name, &old));
             }
-            return Err(conflict(format!(
-                "the cache has {} with other contents, and keeps them. To replace them, first run: aspen-cli nix path rm {name} {}",
-                info.path, key.1
-            )));
+            if old.is_lost {
+                let team = rows::own_team();
+                txn.set(&PATHS, &key, &PathRow { data: upload.data, is_lost: false, team, ..old });
+            }
+            return self.require(txn, name, &[&info.path]).await;
         }
         self.require_dependencies(&txn, name, &info).await?;
         let row = PathRow {
             data: upload.data,
             number: count(&mut cache, &info)?,
             key: cache.key,
-            signatures: vec![self.sign(&cache, &info).await?],
-            uploaded_by: rows::own_team(),
+            signatures: vec![self.sign(name, cache.key, &info).await?],
+            is_lost: false,
+            team: rows::own_team(),
+            uploaded_by,
             uploaded_at_ms: self.now_ms(),
             info,
         };
@@ -102,6 +132,10 @@ impl Caches {
 
 /// Counts a new path, and returns its number.
 fn count(cache: &mut CacheRow, info: &NarInfo) -> Result<u64, ApiError> {
+    if (1..info.nar_bytes).contains(&cache.about.settings.max_bytes) {
+        let text = format!("{} is larger than the whole cache. Raise its --max-size", info.path);
+        return Err(ApiError::new(ErrorCode::TooLarge, text));
+    }
     cache.about.paths += 1;
     cache.about.bytes += info.nar_bytes;
     cache.references += info.dependencies().count() as u64;

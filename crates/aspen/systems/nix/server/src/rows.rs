@@ -21,6 +21,8 @@ record! {
         pub team: Option<String> [MAX_TEAM_BYTES],
         /// The random number of its signing key.
         pub key: u64,
+        /// The key before the last rotation. It signs only the paths from before that rotation.
+        pub previous_key: Option<u64>,
         /// The number of its next path.
         pub next_number: u64,
         /// The references of all its paths.
@@ -41,7 +43,11 @@ record! {
         pub key: u64,
         /// The cache's signatures, the newest first.
         pub signatures: Vec<Signature> [2],
-        /// The team of its uploader.
+        /// Whether a download has found its archive lost since its last upload.
+        pub is_lost: bool,
+        /// The team whose share the row uses.
+        pub team: Option<String> [MAX_TEAM_BYTES],
+        /// That team, or the name of an administrator.
         pub uploaded_by: Option<String> [MAX_TEAM_BYTES],
         /// Unix milliseconds.
         pub uploaded_at_ms: u64,

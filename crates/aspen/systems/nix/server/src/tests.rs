@@ -83,7 +83,7 @@ impl Cache {
             signatures: Vec::new(),
         };
         let txn = self.caches.site.transactor().begin();
-        self.caches.add(txn.clone(), NAME, info, "url").await.unwrap();
+        self.caches.add(txn.clone(), NAME, info, "url", None).await.unwrap();
         txn
     }
 

@@ -9,6 +9,7 @@ use aspen_api::{ApiError, invalid};
 use aspen_nix::{NarCheck, NarFacts};
 use aspen_transfers::limits::MAX_TRANSFER_MIB;
 use lzma_rust2::XzReader;
+use ruzstd::decoding::errors::FrameDecoderError;
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use crate::limits::MAX_NIX_WINDOW_MIB;
@@ -51,6 +52,17 @@ impl<R: Read> Read for ZstdFrames<R> {
     }
 }
 
+fn explained(error: &io::Error) -> ApiError {
+    let of_zstd = error.get_ref().and_then(|inner| inner.downcast_ref::<FrameDecoderError>());
+    let needs_memory = error.kind() == io::ErrorKind::OutOfMemory
+        || matches!(of_zstd, Some(FrameDecoderError::WindowSizeTooBig { .. }));
+    let advice = match needs_memory {
+        true => "The highest levels are 7 for xz and 19 for zstd",
+        false => "It is damaged, incomplete or in another format",
+    };
+    invalid(format!("cannot unpack the archive: {error}. {advice}"))
+}
+
 /// The result of a check, once the archive has ended or failed.
 pub(crate) type Verdict = Arc<OnceLock<Result<NarFacts, ApiError>>>;
 
@@ -84,9 +96,7 @@ impl Unpacker {
     }
 
     fn next(&mut self, buffer: &mut [u8]) -> Result<usize, ApiError> {
-        let count = self.input.read(buffer).map_err(|error| {
-            invalid(format!("cannot unpack the archive: {error}. The highest levels are 7 for xz and 19 for zstd"))
-        })?;
+        let count = self.input.read(buffer).map_err(|error| explained(&error))?;
         self.check.update(&buffer[..count])?;
         if count == 0 {
             let _ = self.verdict.set(Ok(self.check.finish()?));

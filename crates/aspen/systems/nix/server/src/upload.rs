@@ -2,14 +2,16 @@
 //!
 //! Invariant: the name of an upload is the hash of its bytes, so one uploader cannot replace another's archive.
 
+use std::collections::HashMap;
 use std::io;
+use std::sync::{Arc, Mutex, Weak};
 
 use aspen_api::kv::Lifetime;
 use aspen_api::team::{self, TeamName};
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_blobs::RowBlobs;
 use aspen_nix::Sha256;
-use aspen_transfers::{Incoming, Reservation};
+use aspen_transfers::{Incoming, Reservation, Transfers, wait};
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -18,7 +20,7 @@ use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc::Sender;
 
 use crate::http::Call;
-use crate::limits::NIX_UPLOAD_LIFE_MS;
+use crate::limits::{NIX_TEAM_UPLOADS_MIB, NIX_UPLOAD_LIFE_MS};
 use crate::rows::{BLOBS, CacheRow, UPLOADS, UploadRow};
 use crate::unavailable;
 use crate::unpack::{Compression, Unpacker};
@@ -37,7 +39,49 @@ fn parse_url(url: &str) -> Result<(Sha256, Compression), ApiError> {
     Ok((hash.parse()?, compression))
 }
 
+/// The budgets of the teams that upload now.
+#[derive(Default)]
+pub(crate) struct Shares(Mutex<HashMap<String, Weak<Transfers>>>);
+
+impl Shares {
+    fn of(&self, team: &str) -> Arc<Transfers> {
+        let mut all = net_types::lock(&self.0);
+        all.retain(|_, share| share.strong_count() > 0);
+        all.get(team).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let share = Arc::new(Transfers::new(NIX_TEAM_UPLOADS_MIB));
+            all.insert(team.to_owned(), Arc::downgrade(&share));
+            share
+        })
+    }
+}
+
+/// The memory of an upload, in the budgets of its team and of the member.
+struct Memory {
+    team: Option<Reservation>,
+    member: Reservation,
+}
+
+impl Memory {
+    async fn wait<T>(&mut self, client: impl Future<Output = T>) -> Result<T, ApiError> {
+        let waited = wait(self.team.as_mut(), self.member.wait(client)).await;
+        waited.map_err(unavailable)?.map_err(unavailable)
+    }
+
+    fn moved(&mut self, bytes: usize) {
+        self.team.iter_mut().chain([&mut self.member]).for_each(|it| it.moved(bytes));
+    }
+}
+
 impl Call {
+    async fn reserve(&self, team: Option<&str>, mib: u32) -> Result<Memory, ApiError> {
+        let team = match team.map(|team| self.caches.team_uploads.of(team)) {
+            Some(share) => Some(self.transfer(&share).reserve(mib).await.map_err(unavailable)?),
+            None => None,
+        };
+        let member = self.transfer(&self.caches.uploads).reserve(mib).await.map_err(unavailable)?;
+        Ok(Memory { team, member })
+    }
+
     pub(crate) async fn upload(
         &self,
         cache: &CacheRow,
@@ -46,13 +90,15 @@ impl Call {
     ) -> Result<(), ApiError> {
         let (site, max_bytes) = (&self.caches.site, cache.about.settings.max_path_bytes);
         let (hash, compression) = parse_url(&self.url)?;
-        let reservation = self.transfer(&self.caches.uploads).reserve(compression.memory_mib());
-        let mut reservation = reservation.await.map_err(unavailable)?;
+        let mut memory = self.reserve(team, compression.memory_mib()).await?;
         let (sender, incoming) = Incoming::channel();
         let (archive, verdict) = Unpacker::new(incoming, compression, max_bytes);
         let (blobs, options) = (RowBlobs::of_site(site).for_team(team), KeepOptions::named(BLOBS));
         let passed = async {
-            let passed = pass(body, &sender, &mut reservation, hash, max_bytes).await;
+            let passed = tokio::select! {
+                passed = pass(body, &sender, &mut memory, hash, max_bytes) => passed,
+                error = self.revoked() => Err(error),
+            };
             if passed.is_err() {
                 let _ = sender.send(Err(io::Error::other("the upload has failed"))).await;
             }
@@ -79,19 +125,19 @@ impl Call {
 async fn pass(
     body: Body,
     sender: &Sender<io::Result<Bytes>>,
-    reservation: &mut Reservation,
+    memory: &mut Memory,
     expected: Sha256,
     max_bytes: u64,
 ) -> Result<(), ApiError> {
     let (mut body, mut hash) = (body.into_data_stream(), Context::new(&SHA256));
     // Compression enlarges random bytes a little.
     let mut left = max_bytes + max_bytes / 64 + 1_024;
-    while let Some(piece) = reservation.wait(body.next()).await.map_err(unavailable)? {
+    while let Some(piece) = memory.wait(body.next()).await? {
         let piece = piece.map_err(|error| invalid(format!("cannot read the upload: {error}")))?;
         let large =
             || ApiError::new(ErrorCode::TooLarge, "the upload exceeds the cache's --max-path-size");
         left = left.checked_sub(piece.len() as u64).ok_or_else(large)?;
-        reservation.moved(piece.len());
+        memory.moved(piece.len());
         hash.update(&piece);
         if sender.send(Ok(piece)).await.is_err() {
             // The thread has failed, and tells why itself.

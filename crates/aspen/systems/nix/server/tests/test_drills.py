@@ -122,7 +122,7 @@ class Drills(Case):
 
     def test_uploads_race_with_collections(self):
         cache, archive = self.cache, nar(b"a")
-        cache.cli("cache set", "--max-size", "1", "--min-age", "1s")
+        cache.cli("cache set", "--max-size", len(archive), "--min-age", "1s")
         cache.put_archive(archive)
 
         def upload(number):

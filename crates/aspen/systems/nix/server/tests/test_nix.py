@@ -51,6 +51,11 @@ class Clients(Case):
         self.reader().substitute("old", url)
         self.assertIn("sign", self.reader().substitute("new", url, code=1))
 
+    def test_the_last_two_keys_sign(self):
+        self.writer().upload("a", self.cache.urls[1])
+        for key in [self.cache.cli("cache rotate", "--yes")["public_key"] for _ in range(2)]:
+            self.reader(key).substitute("a", self.cache.urls[1])
+
     def test_the_next_cache_of_a_name_inherits_nothing(self):
         url = self.cache.urls[1]
         self.writer().upload("a", url)
@@ -100,7 +105,7 @@ class Builds(Case):
         folder, app = self.it.home / self.cache.name, f"({PACKAGES.replace('SALT', salt)})"
         system = f'"{platform.machine()}-linux"'
         (folder / ".aspen").mkdir(parents=True, exist_ok=True)
-        (folder / "flake.nix").write_text(f"{{ outputs = _: {{ packages.{system}.app = {app} {system}; }}; }}")
+        (folder / "flake.nix").write_text(f"{{ outputs = {{ self }}: {{ packages.{system}.app = {app} {system}; }}; }}")
         (folder / "default.nix").write_text(f"{app} {system}")
         return folder
 
@@ -123,6 +128,27 @@ class Builds(Case):
         self.assertEqual(self.cache.names(), ["app", "lib"])
         self.assertNotIn("making", build("--file", "default.nix", "--secrets", "nix/job"))
         self.reader().substitute("job", self.cache.urls[1])
+
+    def test_a_job_gets_what_local_nix_reads(self):
+        root, machine = self.it.home / "mono", Machine(self.it)
+        (root / "sub").mkdir(parents=True)
+        script = 'echo ${self} ${self.rev or "dirty"} ${toString self.lastModified} > $out; /bin/ls -A /job/work/sub'
+        app = f'name = "app"; system = "{platform.machine()}-linux"; builder = "/bin/sh"; args = [ "-c" "{script}" ];'
+        (root / "sub/flake.nix").write_text(f"{{ outputs = {{ self }}: {{ app = derivation {{ {app} }}; }}; }}")
+        build = f"aspen-cli nix build --cache {self.cache.name} --no-upload --env 'NIX_CONFIG={self.OFFLINE}'"
+
+        def shell(text, **options):
+            return machine.run("sh", "-ec", f"cd {root}; {text}", **options)
+
+        commit = "git -c user.name=Ada -c user.email=ada@example.com commit --allow-empty -m Build"
+        shell(f"echo .env | tee .gitignore sub/.env; ln -s /etc link; git init; git add .; {commit}; {commit}; git worktree add ../tree")
+        for step, target in [("cd sub", "."), ("cd ../tree", "$PWD/sub"), ("date >new; git add new; cd ../tree", "../mono/sub")]:
+            local, out = shell(f"{step}; nix eval --raw {target}#app.outPath; echo; {build} {target}#app 2>&1").split("\n", 1)
+            self.assertIn(local, out)
+            self.assertIn("app> flake.nix", out)
+            self.assertNotIn(".env", out)
+        for words in ["path:.#app", "git+file://$PWD#app", "--file ../tree/sub/flake.nix", "./sub#app ../tree/sub#app"]:
+            self.assertIn("cannot send the source", shell(f"{build} {words}", code=2))
 
     def test_only_a_protected_branch_fills_the_cache(self):
         self.cache.cli("cache set", "--public")
@@ -150,4 +176,5 @@ class Builds(Case):
         self.assertIn("making app", push("side", "side"))
         self.assertIn("cannot upload", push("side", "poison", "failed", env={"NIX_CACHE_UPLOAD": "true"}))
         self.assertEqual(self.cache.names(), ["app", "lib"])
+        self.assertRegex(push("side", '${toString self.lastModified}-${self.rev} >&2; echo'), r"lib> [01]-[0-9a-f]{40}")
         self.assertIn("does not exist", push("side", "side", "failed", nix={"cache": "none"}))

@@ -8,6 +8,7 @@ use aspen_jobs::{JobType, NewJob};
 use aspen_nix::{BUILD_SCRIPT, GetNixEndpoint, build_args};
 use clap::Args;
 
+use super::source::Source;
 use crate::commands::job::{Launch, Settings, parse_pool, parse_variable};
 use crate::outcome::{Failure, Outcome};
 
@@ -21,8 +22,7 @@ pub(crate) struct BuildArguments {
     /// A file of the source with derivations, in place of a flake.
     #[arg(long, value_name = "PATH")]
     file: Option<String>,
-    /// A folder or tar archive whose files are all sent with the job [default: this folder, unless all targets
-    /// are elsewhere]
+    /// The folder in which targets and --file are found, or a tar archive [default: this folder]
     #[arg(long, value_name = "PATH")]
     source: Option<PathBuf>,
     /// Only read from the cache.
@@ -43,28 +43,35 @@ pub(crate) struct BuildArguments {
     settings: Settings,
 }
 
-pub(super) async fn run(client: &Client, build: BuildArguments) -> Result<Outcome, Failure> {
-    let endpoint = client.send(GetNixEndpoint { cache: build.cache }).await?;
-    let is_local = build.file.is_some()
-        || build.targets.is_empty()
-        || build.targets.iter().any(|target| target.trim_start_matches("path:").starts_with('.'));
-    let mut unpack = Vec::new();
-    if let Some(source) = build.source.or_else(|| is_local.then(|| ".".into())) {
-        // In the wrong folder, this command would send files that are not meant for workers.
-        let main = build.file.as_deref().or(build
-            .targets
-            .iter()
-            .all(|it| it == "." || it.starts_with(".#"))
-            .then_some("flake.nix"));
-        if let Some(main) = main.filter(|main| source.is_dir() && !source.join(main).exists()) {
-            return Err(Failure::usage(format!(
-                "the folder {} has no {main}. Pass --source or --file",
-                source.display()
-            )));
-        }
-        unpack
-            .push(Unpack { blob: aspen_runner::store_image(client, &source).await?, cache: None });
+/// Stores the files that the build needs, if it needs any, and renames its targets for the job.
+async fn send(client: &Client, build: &mut BuildArguments) -> Result<Option<String>, Failure> {
+    let base = build.source.clone().unwrap_or_else(|| ".".into());
+    if !base.is_dir() {
+        return Ok(Some(aspen_runner::store_image(client, &base).await?));
     }
+    if build.file.is_none() && build.targets.is_empty() {
+        build.targets.push(".".to_owned());
+    }
+    let source = match &mut build.file {
+        Some(file) => Source::of_file(&base, file).map(Some),
+        None => Source::of_flakes(&base, &mut build.targets),
+    };
+    let failed = |error: std::io::Error| Failure::usage(format!("cannot send the source: {error}"));
+    let Some(source) = source.map_err(failed)? else {
+        return match build.source {
+            Some(_) => Err(Failure::usage("no target is in --source. Name one, such as .#app")),
+            None => Ok(None),
+        };
+    };
+    let copy = source.tracked_copy().map_err(failed)?;
+    let folder = copy.as_ref().map_or(source.root.as_path(), tempfile::TempDir::path);
+    Ok(Some(aspen_runner::store_image(client, folder).await?))
+}
+
+pub(super) async fn run(client: &Client, mut build: BuildArguments) -> Result<Outcome, Failure> {
+    let endpoint = client.send(GetNixEndpoint { cache: build.cache.clone() }).await?;
+    let blob = send(client, &mut build).await?;
+    let unpack = blob.into_iter().map(|blob| Unpack { blob, cache: None }).collect();
     let shell = ShellJob {
         args: build_args(build.file.as_deref(), &build.targets),
         env: endpoint.variables(!build.no_upload).into_iter().chain(build.env).collect(),

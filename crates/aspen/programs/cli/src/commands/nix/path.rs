@@ -49,9 +49,10 @@ pub(crate) struct Target {
 
 impl Target {
     fn hash(&self) -> Result<PathHash, Failure> {
+        let path = self.path.trim_end_matches('/');
         let in_store = |text: &str| StorePath::from_absolute(text).ok().map(|path| path.hash);
-        let linked = || in_store(std::fs::read_link(&self.path).ok()?.to_str()?);
-        let hash = self.path.parse().ok().or_else(|| in_store(&self.path)).or_else(linked);
+        let linked = || in_store(std::fs::read_link(path).ok()?.to_str()?);
+        let hash = path.parse().ok().or_else(|| in_store(path)).or_else(linked);
         hash.ok_or_else(|| {
             Failure::usage(format!("{} is not a store path, its hash, or a link to it", self.path))
         })

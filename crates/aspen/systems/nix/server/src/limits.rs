@@ -14,6 +14,8 @@ pub const MAX_NIX_WINDOW_MIB: u32 = 16;
 pub const NIX_UPLOADS_MIB: u32 = 640;
 /// The part of that memory that one team gets. It is below the share of one address.
 pub const NIX_TEAM_UPLOADS_MIB: u32 = 440;
+/// Time for which the rest of a rejected upload is read and dropped.
+pub const NIX_DRAIN_TIME: Duration = Duration::from_secs(10);
 /// Time between two checks of the right of a running upload.
 pub const NIX_RIGHT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// References that a collection follows in closures that do not fit. It then tries only single paths.

@@ -12,7 +12,7 @@ use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_blobs::RowBlobs;
 use aspen_nix::Sha256;
 use aspen_transfers::{Incoming, Reservation, Transfers, wait};
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use net_blobs::KeepOptions;
@@ -20,10 +20,12 @@ use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc::Sender;
 
 use crate::http::Call;
-use crate::limits::{NIX_TEAM_UPLOADS_MIB, NIX_UPLOAD_LIFE_MS};
+use crate::limits::{NIX_DRAIN_TIME, NIX_TEAM_UPLOADS_MIB, NIX_UPLOAD_LIFE_MS};
 use crate::rows::{BLOBS, CacheRow, UPLOADS, UploadRow};
 use crate::unavailable;
 use crate::unpack::{Compression, Unpacker};
+
+type Pieces = futures_util::stream::Fuse<BodyDataStream>;
 
 fn parse_url(url: &str) -> Result<(Sha256, Compression), ApiError> {
     let (hash, compression) = match url.strip_prefix("nar/").and_then(|name| name.split_once('.')) {
@@ -88,6 +90,22 @@ impl Call {
         team: Option<&str>,
         body: Body,
     ) -> Result<(), ApiError> {
+        let mut body = body.into_data_stream().fuse();
+        let stored = self.store_archive(cache, team, &mut body).await;
+        if stored.as_ref().is_err_and(|error| error.code == ErrorCode::TooLarge) {
+            // If the connection closes while Nix sends, Nix may never read the reason.
+            let drain = async { while let Some(Ok(_)) = body.next().await {} };
+            let _ = tokio::time::timeout(NIX_DRAIN_TIME, drain).await;
+        }
+        stored
+    }
+
+    async fn store_archive(
+        &self,
+        cache: &CacheRow,
+        team: Option<&str>,
+        body: &mut Pieces,
+    ) -> Result<(), ApiError> {
         let (site, max_bytes) = (&self.caches.site, cache.about.settings.max_path_bytes);
         let (hash, compression) = parse_url(&self.url)?;
         let mut memory = self.reserve(team, compression.memory_mib()).await?;
@@ -123,13 +141,13 @@ impl Call {
 
 /// Passes a body to the thread that unpacks it, and checks its hash.
 async fn pass(
-    body: Body,
+    body: &mut Pieces,
     sender: &Sender<io::Result<Bytes>>,
     memory: &mut Memory,
     expected: Sha256,
     max_bytes: u64,
 ) -> Result<(), ApiError> {
-    let (mut body, mut hash) = (body.into_data_stream(), Context::new(&SHA256));
+    let mut hash = Context::new(&SHA256);
     // Compression enlarges random bytes a little.
     let mut left = max_bytes + max_bytes / 64 + 1_024;
     while let Some(piece) = memory.wait(body.next()).await? {

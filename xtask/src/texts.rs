@@ -95,7 +95,8 @@ mod tests {
     use super::*;
 
     fn rules(extra: &str) -> Rules {
-        toml::from_str(&format!("{}{extra}", include_str!("../rules/words.toml"))).unwrap()
+        let words = include_str!("../rules/words.toml").split("\n[[exception]]").next().unwrap();
+        toml::from_str(&format!("{words}{extra}")).unwrap()
     }
 
     fn file(text: String) -> TextFile {

@@ -63,7 +63,8 @@ Examples:
   aspen-cli backup schedule                                list the schedules
   aspen-cli backup schedule s3://offsite/aspen --remove")]
     Schedule(Schedule),
-    /// Undo a mistake in the running cluster: bring back keys, a bucket, a repository, a volume, a log or a file.
+    /// Undo a mistake in the running cluster: bring back keys, a bucket, a repository, a volume, a log or a
+    /// file.
     ///
     /// Keys and objects get the values that the backup has. Newer ones stay, unless you pass --delete. A
     /// repository or a log comes back if it is missing. Contents that the cluster has lost come back too.

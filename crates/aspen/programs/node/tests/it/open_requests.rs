@@ -7,15 +7,18 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 22] = [
+const ANY_TOKEN: [(&str, &str); 25] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
+    ("CreateConsoleLink", "the link has only the caller's own token"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
     ("GetLeader", "clients must find the leader"),
+    ("GetMemberReport", "counts for charts, without keys or names"),
     ("GetMembers", "clients must find the members"),
     ("GetMeshSecret", "it tells which members have the secret, and not the secret"),
     ("GetMetrics", "counts for monitoring, without keys or values"),
     ("GetNodeAuthority", "a certificate, which clients must trust"),
+    ("GetOverview", "only without the names of locks, queues and jobs"),
     ("GetPluginStates", "whether plugins run, without their data"),
     ("GetProgramRights", "it is about the caller's own token"),
     ("GetRaftMetrics", "the state of consensus, for monitoring"),

@@ -10,7 +10,7 @@ use aspen_api::service::Services;
 use aspen_api::{ApiError, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
-use aspen_console_ui::{Answer, Page, Visit, empty, link, notice, pager, search, table};
+use aspen_console_ui::{Page, PageResult, Visit, empty, link, notice, pager, search, table};
 use aspen_table::{AUDIT, AuditLine, Hex};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -162,7 +162,7 @@ fn cursor(text: &str) -> Result<[Position; 2], ApiError> {
     }
 }
 
-async fn list(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> Answer {
+async fn list(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult {
     let (who, text, before) =
         (visit.query.text("who")?, visit.query.text("q")?, cursor(&visit.query.text("before")?)?);
     let filter = Filter { who: who.clone(), text: text.to_lowercase() };

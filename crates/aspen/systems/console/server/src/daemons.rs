@@ -7,7 +7,7 @@ use aspen_api::service::Services;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible};
 use aspen_console_ui::{
-    Answer, Page, Visit, alert, button, empty, facts, link, pager, search, table, tabs,
+    Page, PageResult, Visit, alert, button, empty, facts, link, pager, search, table, tabs,
 };
 use axum::Router;
 use axum::routing::{get, post};
@@ -58,7 +58,7 @@ fn log_links(visit: &Visit, names: &[String]) -> Markup {
     }
 }
 
-async fn list(visit: Visit) -> Answer {
+async fn list(visit: Visit) -> PageResult {
     let (wanted, from) = (visit.query.text("q")?.to_lowercase(), visit.query.text("from")?);
     let (logs, members) = (readable_logs(&visit).await?, Members::of(&visit).await?);
     // `Daemons::list` would ask the hosts of all daemons, also for other pages and other teams.
@@ -114,7 +114,7 @@ fn about(visit: &Visit, members: &Members, daemon: &DaemonInfo) -> Markup {
     ]))
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let name = name_of(&visit.query)?;
     let (daemon, members) = (info(&visit, &name).await?, Members::of(&visit).await?);
     let output =

@@ -10,7 +10,7 @@ use aspen_blobs::{Rights, pin_of};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Answer, Form, Page, Visit, button, done, empty, facts, link, pager, search, table, tabs,
+    Form, Page, PageResult, Visit, button, done, empty, facts, link, pager, search, table, tabs,
 };
 use aspen_part::Tables;
 use axum::Router;
@@ -123,7 +123,7 @@ async fn list(visit: &Visit) -> Result<Markup, ApiError> {
     })
 }
 
-async fn index(visit: Visit) -> Answer {
+async fn index(visit: Visit) -> PageResult {
     let (mut page, may) = (Page::new("Files"), |rights| blobs(&visit, rights).is_ok());
     let files = if may(Rights::Manage) {
         page = page.command(["blob", "ls"]);
@@ -168,7 +168,7 @@ async fn about(visit: &Visit, blob: &BlobInfo) -> Result<Markup, ApiError> {
     })
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let blob = info(&visit, visit.query.required("hash")?).await?;
     let (hash, wanted) = (blob.hash.to_string(), visit.query.text("name")?);
     let name =
@@ -187,7 +187,7 @@ async fn show(visit: Visit) -> Answer {
     page.show(about(&visit, &blob).await?)
 }
 
-async fn remove(visit: Visit, form: Form) -> Answer {
+async fn remove(visit: Visit, form: Form) -> PageResult {
     let blobs = blobs(&visit, Rights::Manage)?;
     let (hash, name): (BlobHash, String) = (form.required("hash")?, form.required("name")?);
     check_name(&visit, &name)?;

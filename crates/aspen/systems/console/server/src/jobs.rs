@@ -7,7 +7,7 @@ use aspen_api::service::Services;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
 use aspen_console_ui::{
-    Answer, Form, Page, Visit, button, done, empty, link, notice, pager, table, tabs,
+    Form, Page, PageResult, Visit, button, done, empty, link, notice, pager, table, tabs,
 };
 use aspen_jobs::requests::{GetJobStats, JobStats, ListJobs, SetJobRules};
 use aspen_jobs::{Job, JobId, JobStatus, JobType};
@@ -99,7 +99,7 @@ fn jobs(visit: &Visit, jobs: &[Job]) -> Markup {
     table(&["Job", "Status", "Submitted", " Attempts", "Last error"], rows)
 }
 
-async fn list(visit: Visit) -> Answer {
+async fn list(visit: Visit) -> PageResult {
     let (name, wanted) = (visit.query.text("type")?, visit.query.text("status")?);
     let status = JobStatus::ALL.iter().copied().find(|status| status.name() == wanted);
     if status.is_none() && !wanted.is_empty() {
@@ -137,7 +137,7 @@ async fn list(visit: Visit) -> Answer {
     })
 }
 
-async fn pause(visit: Visit, form: Form) -> Answer {
+async fn pause(visit: Visit, form: Form) -> PageResult {
     let (job_type, is_paused): (JobType, bool) = (form.required("type")?, form.required("paused")?);
     let (name, back) = (job_type.as_str(), list_link(job_type.as_str(), "", None));
     if is_paused {

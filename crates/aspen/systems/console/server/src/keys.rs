@@ -8,7 +8,7 @@ use aspen_api::service::Services;
 use aspen_api::{ApiError, ErrorCode, Key, Revision, invalid};
 use aspen_console_ui::text::when;
 use aspen_console_ui::{
-    Answer, Fields, Page, Visit, alert, button, download, facts, link, pager, table,
+    Fields, Page, PageResult, Visit, alert, button, download, facts, link, pager, table,
 };
 use aspen_part::Reference;
 use axum::routing::{get, post};
@@ -117,7 +117,7 @@ async fn history(visit: &Visit, key: &Key, newest: Item) -> Markup {
     }
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let (key, revision) = (key_of(&visit.query)?, visit.query.optional("revision")?);
     let item = read(&visit, &key, revision).await?;
     let (history, number) =
@@ -143,7 +143,7 @@ async fn show(visit: Visit) -> Answer {
     })
 }
 
-async fn send(visit: Visit, Extension(client): Extension<Client>) -> Answer {
+async fn send(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
     let key = key_of(&visit.query)?;
     let value = read(&visit, &key, visit.query.optional("revision")?).await?.value;
     match Reference::of(&value) {

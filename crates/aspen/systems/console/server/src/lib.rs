@@ -1,11 +1,11 @@
 //! The pages of the web console, but for those of the forge. `aspen-console-ui` has their rules.
 
+mod audit;
 mod daemons;
 mod files;
 mod jobs;
 mod keys;
 pub mod limits;
-mod audit;
 mod login;
 mod logs;
 mod mesh;

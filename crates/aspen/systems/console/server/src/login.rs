@@ -7,7 +7,7 @@ use aspen_api::{ApiError, SecretText};
 use aspen_console::{ConsoleLink, CreateConsoleLink};
 use aspen_console_ui::limits::LINK_LIFE;
 use aspen_console_ui::session::{Pass, is_local};
-use aspen_console_ui::{Answer, Form, Person, Visit, done};
+use aspen_console_ui::{Form, PageResult, Person, Visit, done};
 use aspen_door::Credentials;
 use aspen_part::Site;
 use axum::Router;
@@ -39,7 +39,7 @@ pub(crate) fn logout_routes() -> Router<Services> {
     Router::new().route("/", post(log_out))
 }
 
-async fn with_link(visit: Visit) -> Answer {
+async fn with_link(visit: Visit) -> PageResult {
     let Some(code) = visit.query.optional::<String>("code")? else {
         visit.person.require_login()?;
         return done("/", "");
@@ -52,7 +52,7 @@ async fn with_link(visit: Visit) -> Answer {
     }
 }
 
-async fn with_token(visit: Visit, form: Form) -> Answer {
+async fn with_token(visit: Visit, form: Form) -> PageResult {
     let shown: Credentials = form.text("token")?.parse()?;
     let token = shown.token().cloned().unwrap_or_default();
     begin(&visit, &Person::of(&visit.site, Some(token)).await?, own_page(&form.text("next")?)).await
@@ -65,7 +65,7 @@ fn own_page(link: &str) -> &str {
     if is_plain && page.is_some_and(|page| !page.starts_with("login")) { link } else { "/" }
 }
 
-async fn begin(visit: &Visit, person: &Person, link: &str) -> Answer {
+async fn begin(visit: &Visit, person: &Person, link: &str) -> PageResult {
     let secret = Pass::Session.issue(&visit.site, person).await?;
     let note = match person {
         _ if is_local(&secret) => {
@@ -78,7 +78,7 @@ async fn begin(visit: &Visit, person: &Person, link: &str) -> Answer {
     with_cookie(visit, &secret, done(link, &note))
 }
 
-async fn log_out(visit: Visit) -> Answer {
+async fn log_out(visit: Visit) -> PageResult {
     let mut note = "You have logged out.";
     if let Some(secret) = &visit.session
         && (is_local(secret) || Pass::Session.end(&visit.site, secret).await.is_err())
@@ -88,7 +88,7 @@ async fn log_out(visit: Visit) -> Answer {
     with_cookie(&visit, "", done("/login", note))
 }
 
-fn with_cookie(visit: &Visit, secret: &str, answer: Answer) -> Answer {
+fn with_cookie(visit: &Visit, secret: &str, answer: PageResult) -> PageResult {
     Ok((AppendHeaders([(SET_COOKIE, Pass::cookie(&visit.site, secret))]), answer?).into_response())
 }
 

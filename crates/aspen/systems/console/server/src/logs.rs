@@ -7,7 +7,7 @@ use aspen_api::{Role, Scope};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible};
 use aspen_console_ui::{
-    Answer, Form, Page, Person, Visit, done, empty, hidden, link, pager, search, table,
+    Form, Page, PageResult, Person, Visit, done, empty, hidden, link, pager, search, table,
 };
 use aspen_logs::is_internal;
 use axum::Router;
@@ -46,7 +46,7 @@ fn may_create(visit: &Visit) -> bool {
         .is_none_or(|all| all.iter().any(|it| it.allows(Role::Write, Scope::Logs, &it.prefix)))
 }
 
-async fn list(visit: Visit) -> Answer {
+async fn list(visit: Visit) -> PageResult {
     let (wanted, from) = (visit.query.text("q")?.to_lowercase(), visit.query.text("from")?);
     let (mut logs, members) = (readable_logs(&visit).await?, Members::of(&visit).await?);
     logs.retain(|log| {
@@ -71,7 +71,7 @@ async fn list(visit: Visit) -> Answer {
     })
 }
 
-async fn new() -> Answer {
+async fn new() -> PageResult {
     Page::new("New log").under("Logs", "/logs").command(["log", "append", "NAME", "EVENT"]).show(html! {
         form.stack.narrow method="post" action="/logs/append" {
             label { "Name" input name="name" required autofocus; small { "If the log exists, it gets the event at its end." } }
@@ -81,7 +81,7 @@ async fn new() -> Answer {
     })
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let (name, from) = (name_of(&visit.query)?, visit.query.optional("from")?);
     let events = Events::read(&visit, &name, from, PAGE_ROWS as u64, Some).await?;
     let (Events { log, range, .. }, members) = (&events, Members::of(&visit).await?);
@@ -114,7 +114,7 @@ async fn show(visit: Visit) -> Answer {
     })
 }
 
-async fn append(visit: Visit, form: Form) -> Answer {
+async fn append(visit: Visit, form: Form) -> PageResult {
     let (name, event) = (name_of(&form)?, form.lines("event")?);
     let logs = to_append(&visit, &name)?;
     let log = match logs.open(&name).await {

@@ -11,7 +11,7 @@ use aspen_api::status::{ClusterStatus, MemberStatus};
 use aspen_api::{ApiError, ErrorCode};
 use aspen_console::{Backups, GetOverview, MemberReport};
 use aspen_console_ui::text::{visible, when};
-use aspen_console_ui::{Answer, Page, Visit, alert, commands};
+use aspen_console_ui::{Page, PageResult, Visit, alert, commands};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
@@ -28,7 +28,7 @@ pub(crate) fn routes(audit: MeshAudit) -> Router<Services> {
     Router::new().route("/", get(show)).fallback(elsewhere).layer(Extension(audit))
 }
 
-async fn elsewhere(address: Uri) -> Answer {
+async fn elsewhere(address: Uri) -> PageResult {
     // The router gives a page no request for its own path with a slash at the end.
     let section = address.path().strip_suffix('/').and_then(|path| path.strip_prefix('/'));
     match section.filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase())) {
@@ -60,7 +60,7 @@ fn drawn<'o>(status: &'o ClusterStatus, reports: &'o [MemberReport]) -> Vec<Draw
         .collect()
 }
 
-async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> Answer {
+async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult {
     visit.person.require_login()?;
     let has_names = visit.person.is_admin();
     let (overview, actions) =

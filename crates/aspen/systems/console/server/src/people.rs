@@ -8,8 +8,8 @@ use aspen_auth::Capability;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible, when};
 use aspen_console_ui::{
-    Answer, Form, Page, Person, Visit, button, commands, done, empty, facts, hidden, link, notice,
-    pager, search, table,
+    Form, Page, PageResult, Person, Visit, button, commands, done, empty, facts, hidden, link,
+    notice, pager, search, table,
 };
 use aspen_identity::limits::EXPIRY_WARNING;
 use aspen_identity::{
@@ -92,7 +92,7 @@ async fn shown_name(visit: &Visit, form: &Form) -> Result<String, ApiError> {
     (found.id.to_string() == form.text("owner")?).then_some(found.name).ok_or_else(replaced)
 }
 
-async fn list(visit: Visit) -> Answer {
+async fn list(visit: Visit) -> PageResult {
     let (wanted, from) = (visit.query.text("q")?, visit.query.text("from")?);
     let (names, tokens) = tokio::try_join!(visit.ask(ListNames {}), visit.ask(ListTokens {}))?;
     let found: Vec<_> = names
@@ -133,7 +133,7 @@ fn life_seconds(form: &Form) -> Result<u64, ApiError> {
     Ok(u64::from(form.required::<u32>("days")?) * 86_400)
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let name = visit.query.text("name")?;
     let (found, listed) = tokio::try_join!(named(&visit, &name), visit.ask(ListTokens {}))?;
     let (owner, field) = (found.id.to_string(), ("name", name.as_bytes()));
@@ -163,7 +163,7 @@ async fn show(visit: Visit) -> Answer {
     })
 }
 
-async fn new(visit: Visit) -> Answer {
+async fn new(visit: Visit) -> PageResult {
     visit.person.require(&aspen_api::Needs::Admin("create tokens"))?;
     let page = Page::new("Add a person or program").under("People", "/people");
     let page = page.command(["user", "add", "alice", "--role", "developer"]);
@@ -184,7 +184,7 @@ async fn new(visit: Visit) -> Answer {
     })
 }
 
-async fn add(visit: Visit, form: Form) -> Answer {
+async fn add(visit: Visit, form: Form) -> PageResult {
     if !has_logins(&visit) {
         return Err(ApiError::new(ErrorCode::FeatureDisabled, NO_LOGINS).into());
     }
@@ -212,7 +212,7 @@ async fn add(visit: Visit, form: Form) -> Answer {
     issued(&visit, &visit.ask(AddName { name, is_person, role, capabilities, ttl_seconds }).await?)
 }
 
-async fn renew(visit: Visit, form: Form) -> Answer {
+async fn renew(visit: Visit, form: Form) -> PageResult {
     let request =
         RenewToken { name: shown_name(&visit, &form).await?, ttl_seconds: life_seconds(&form)? };
     issued(&visit, &visit.ask(request).await?)
@@ -227,7 +227,7 @@ fn token_facts(visit: &Visit, token: &ListedToken) -> Markup {
     ])
 }
 
-fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> Answer {
+fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> PageResult {
     let name = &listed.holder;
     below(name, format!("New access for {name}")).show(html! {
         (notice(html! { "Copy it now. The cluster cannot show it again." }))
@@ -244,7 +244,7 @@ fn issued(visit: &Visit, IssuedToken { token, login, listed }: &IssuedToken) -> 
     })
 }
 
-async fn revoke(visit: Visit, form: Form) -> Answer {
+async fn revoke(visit: Visit, form: Form) -> PageResult {
     let (holder, id) = (form.text("name")?, form.text("token")?);
     let token = visit
         .ask(ListTokens {})
@@ -269,7 +269,7 @@ async fn revoke(visit: Visit, form: Form) -> Answer {
     done(&address(&holder), "The token is revoked.")
 }
 
-async fn remove(visit: Visit, form: Form) -> Answer {
+async fn remove(visit: Visit, form: Form) -> PageResult {
     let name = shown_name(&visit, &form).await?;
     let RemovedName { ended, issued } =
         visit.ask(RemoveName { name: name.clone(), is_dry_run: !form.is_confirmed() }).await?;

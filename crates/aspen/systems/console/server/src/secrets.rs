@@ -7,7 +7,9 @@ use aspen_api::ErrorCode;
 use aspen_api::service::Services;
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{visible, when};
-use aspen_console_ui::{Answer, Form, Visit, alert, button, empty, encode, facts, pager, table};
+use aspen_console_ui::{
+    Form, PageResult, Visit, alert, button, empty, encode, facts, pager, table,
+};
 use aspen_secrets::Operation;
 use axum::Router;
 use axum::routing::{get, post};
@@ -31,7 +33,7 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/erase", post(edit::erase))
 }
 
-async fn list(visit: Visit) -> Answer {
+async fn list(visit: Visit) -> PageResult {
     let folder = Secret::of(&visit, &visit.query).await?;
     if !folder.path.is_empty() && !folder.path.ends_with('/') {
         return show(visit.clone()).await;
@@ -111,7 +113,7 @@ fn versions(
     )
 }
 
-async fn show(visit: Visit) -> Answer {
+async fn show(visit: Visit) -> PageResult {
     let secret = Secret::of(&visit, &visit.query).await?;
     let may = secret.rights().await;
     let versions = match secret.read("metadata", None).await {
@@ -137,7 +139,7 @@ fn plain(value: &Value) -> Option<&str> {
     editable(value.as_str()?.as_bytes())
 }
 
-async fn reveal(visit: Visit, form: Form) -> Answer {
+async fn reveal(visit: Visit, form: Form) -> PageResult {
     let secret = Secret::of(&visit, &form).await?;
     let found = secret.read("data", form.optional("version")?).await?;
     let version = found["metadata"]["version"].to_string();

@@ -1,9 +1,10 @@
-//! Runs a query at this member, with the person's token. A link only fills the form, since a query can be costly.
+//! Runs a query at this member, with the person's token. A link only fills the form, since a query can be
+//! costly.
 
 use aspen_api::service::Services;
 use aspen_api::{ApiError, invalid};
 use aspen_console_ui::text::{count, visible};
-use aspen_console_ui::{Answer, Form, Page, Visit, alert, link, notice, table};
+use aspen_console_ui::{Form, Page, PageResult, Visit, alert, link, notice, table};
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
@@ -31,7 +32,7 @@ pub(crate) fn routes() -> Router<Services> {
     Router::new().route("/", get(form).post(run))
 }
 
-fn page(sql: &str, result: Markup) -> Answer {
+fn page(sql: &str, result: Markup) -> PageResult {
     Page::new("SQL").command(["sql", if sql.is_empty() { EXAMPLES[3].1 } else { sql }]).show(html! {
         form.card.stack method="post" action="/sql" {
             label { "Query" textarea name="query" rows="5" required autofocus spellcheck="false" placeholder="SELECT key, value FROM kv LIMIT 10" { (sql) } }
@@ -47,7 +48,7 @@ fn page(sql: &str, result: Markup) -> Answer {
     })
 }
 
-async fn run(visit: Visit, form: Form) -> Answer {
+async fn run(visit: Visit, form: Form) -> PageResult {
     let sql = form.lines("query")?;
     let result = Box::pin(result(&visit, sql.clone())).await;
     let result: Result<_, ApiError> = result.map_err(|failure| invalid(failure.message));

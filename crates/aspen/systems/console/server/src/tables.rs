@@ -8,7 +8,7 @@ use aspen_api::{ApiError, ErrorCode, Key, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::{count, visible, visible_lines, when};
 use aspen_console_ui::{
-    Answer, Page, Visit, empty, encode, facts, link, notice, pager, search, table,
+    Page, PageResult, Visit, empty, encode, facts, link, notice, pager, search, table,
 };
 use aspen_table::requests::{Cell, ColumnInfo, ColumnType, ListTables, ReadTable, TablePage};
 use axum::Router;
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Router<Services> {
         .route("/{table}/row", get(show))
 }
 
-async fn index(visit: Visit) -> Answer {
+async fn index(visit: Visit) -> PageResult {
     let (wanted, mut tables) = (visit.query.text("q")?, visit.ask(ListTables {}).await?.tables);
     tables.retain(|table| table.name.contains(&wanted.to_lowercase()));
     let rows = html! {
@@ -166,7 +166,7 @@ fn with_command(page: Page, read: &ReadTable) -> Page {
     )
 }
 
-async fn list(visit: Visit, Path(name): Path<String>) -> Answer {
+async fn list(visit: Visit, Path(name): Path<String>) -> PageResult {
     let (read, wanted) = (request(&visit, &name)?, visit.query.text("q")?);
     let Found { columns, rows, damaged, next } = find(&visit, read.clone(), &wanted).await?;
     let is_number = |column: &ColumnInfo| column.column_type == ColumnType::Number;
@@ -202,7 +202,7 @@ async fn list(visit: Visit, Path(name): Path<String>) -> Answer {
     })
 }
 
-async fn show(visit: Visit, Path(name): Path<String>) -> Answer {
+async fn show(visit: Visit, Path(name): Path<String>) -> PageResult {
     let (read, id) = (request(&visit, &name)?, visit.query.text("id")?);
     let (first, page) = (visit.query.optional::<usize>("cells")?, visit.ask(read.clone()).await?);
     let is_meant = |cells: &&Vec<Cell>| {

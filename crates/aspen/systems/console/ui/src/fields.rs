@@ -16,7 +16,8 @@ use crate::{Page, Stop, hidden};
 
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// Ends the name of a field whose value is encoded twice. Browsers change line ends and invalid UTF-8 otherwise.
+/// Ends the name of a field whose value is encoded twice. Browsers change line ends and invalid UTF-8
+/// otherwise.
 pub(crate) const EXACT: &str = ".exact";
 const CONFIRMED: &str = "confirmed";
 

@@ -1,16 +1,16 @@
 //! What all pages of the web console share. `docs/design/console.md` gives the reasons.
 //!
 //! ```ignore
-//! async fn show(visit: Visit) -> Answer {
+//! async fn show(visit: Visit) -> PageResult {
 //!     let name = visit.query.text("name")?;
 //!     let note = visit.ask(GetNote { name: name.clone() }).await?;
 //!     let remove = button("/notes/remove", &[("name", name.as_bytes())], "Remove");
 //!     Page::new(&name).actions(remove).command(["note", "get", &name]).show(html! { p { (note.text) } })
 //! }
 //!
-//! async fn remove(visit: Visit, form: Form) -> Answer {
+//! async fn remove(visit: Visit, form: Form) -> PageResult {
 //!     let name = form.text("name")?;
-//!     form.confirm(Page::new(format!("Remove {name}?")), html! { p { "This cannot be undone." } }, "Remove")?;
+//!     form.confirm(Page::new(format!("Remove {name}?")), html! { p { "This is final." } }, "Remove")?;
 //!     visit.ask(RemoveNote { name }).await?;
 //!     done("/notes", "Removed.")
 //! }
@@ -18,8 +18,9 @@
 //! pages(site, "/notes", Router::new().route("/note", get(show)).route("/remove", post(remove)))
 //! ```
 //!
-//! Invariants: a page acts only through [`Visit::ask`], with the person's token; `GET` changes nothing; a cookie
-//! counts for another method only from a page of this origin; the only script that may run is `assets/console.js`.
+//! Invariants: a page acts only through [`Visit::ask`], with the person's token; `GET` changes nothing; a
+//! cookie counts for another method only from a page of this origin; the only script that may run is
+//! `assets/console.js`.
 
 mod assets;
 mod fields;
@@ -36,6 +37,6 @@ mod widgets;
 pub use assets::assets;
 pub use fields::{Fields, Form, encode, link};
 pub use guard::{open_pages, pages};
-pub use page::{Answer, Page, Stop, done, download};
+pub use page::{Page, PageResult, Stop, done, download};
 pub use visit::{Person, Visit};
 pub use widgets::*;

@@ -1,7 +1,8 @@
-//! Keeps a page up to date with server-sent events, by running its handler again. So a page needs no second template,
-//! and each update checks the session and the rights again.
+//! Keeps a page up to date with server-sent events, by running its handler again. So a page needs no second
+//! template, and each update checks the session and the rights again.
 //!
-//! Events: `page` has the HTML, `same` says that it is unchanged, and `problem` has the reason why there is none.
+//! Events: `page` has the HTML, `same` says that it is unchanged, and `problem` has the reason why there is
+//! none.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,9 +25,9 @@ use crate::{Page, Person, Stop, frame};
 /// The open streams of this process, by team.
 static STREAMS: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
 
-struct Place(String);
+struct Slot(String);
 
-impl Place {
+impl Slot {
     fn take(person: &Person) -> Option<Self> {
         let (team, mut streams) =
             (format!("{} {:?}", person.is_admin(), person.team()), lock(&STREAMS));
@@ -40,7 +41,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         let mut streams = lock(&STREAMS);
         streams.entry(self.0.clone()).and_modify(|count| *count -= 1);
@@ -86,24 +87,23 @@ impl Follower {
 pub(crate) async fn follow(guard: Guard, request: Parts, next: Next) -> Response {
     let mut follower = Follower { guard, request, next, sent: None, is_over: false };
     let (person, first) = follower.look().await;
-    let Some(place) = Place::take(&person) else {
+    let Some(slot) = Slot::take(&person) else {
         return Stop::from(ApiError::new(ErrorCode::AtCapacity, "too many pages are open"))
             .into_response();
     };
-    let events =
-        unfold((follower, Some(first), place), |(mut follower, first, place)| async move {
-            let event = match first {
-                Some(first) => first,
-                None if follower.is_over || follower.guard.site.member.is_draining() => {
-                    return None;
-                }
-                None => {
-                    tokio::time::sleep(LIVE_INTERVAL).await;
-                    follower.look().await.1
-                }
-            };
-            Some((Ok::<_, Infallible>(event), (follower, None, place)))
-        });
+    let events = unfold((follower, Some(first), slot), |(mut follower, first, slot)| async move {
+        let event = match first {
+            Some(first) => first,
+            None if follower.is_over || follower.guard.site.member.is_draining() => {
+                return None;
+            }
+            None => {
+                tokio::time::sleep(LIVE_INTERVAL).await;
+                follower.look().await.1
+            }
+        };
+        Some((Ok::<_, Infallible>(event), (follower, None, slot)))
+    });
     // nginx would hold the events back.
     ([("x-accel-buffering", "no")], Sse::new(events)).into_response()
 }

@@ -12,7 +12,7 @@ use crate::text::{shell_word, visible};
 use crate::{alert, encode, hidden};
 
 /// The result of a handler.
-pub type Answer = Result<Response, Stop>;
+pub type PageResult = Result<Response, Stop>;
 
 /// Ends a handler early, with `?`.
 pub enum Stop {
@@ -86,7 +86,7 @@ impl Page {
 
     /// The answer. Elements with an `id` and the attribute `data-live` stay up to date: while a browser shows
     /// them, the handler runs again and again.
-    pub fn show(self, main: Markup) -> Answer {
+    pub fn show(self, main: Markup) -> PageResult {
         Ok(self.content(main).into_response())
     }
 
@@ -144,14 +144,14 @@ fn login(error: &ApiError, back: &str) -> Markup {
 pub(crate) const NOTE: &str = "aspen-note";
 
 /// Ends an action: leads to a page, which says what has happened.
-pub fn done(link: &str, note: &str) -> Answer {
+pub fn done(link: &str, note: &str) -> PageResult {
     let note = encode(&note[..note.floor_char_boundary(500)]);
     let cookie = format!("{NOTE}={note}; Path=/; Max-Age=30; HttpOnly; SameSite=Strict");
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to(link)).into_response())
 }
 
 /// Bytes that the browser saves, and never shows.
-pub fn download(file_name: impl AsRef<[u8]>, length: u64, body: Body) -> Answer {
+pub fn download(file_name: impl AsRef<[u8]>, length: u64, body: Body) -> PageResult {
     let name = encode(file_name.as_ref().rsplit(|byte| *byte == b'/').next().unwrap_or_default());
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),

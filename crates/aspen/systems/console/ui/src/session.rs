@@ -1,7 +1,8 @@
 //! Secrets that stand for a token: the cookie of a session, and the code of a link.
 //!
-//! The secret names a row and encrypts it, so the store and its backups reveal no token. Without a majority no row can
-//! be written, and people need the console most. The secret then holds the record itself, encrypted for one member.
+//! The secret names a row and encrypts it, so the store and its backups reveal no token. Without a majority no
+//! row can be written, and people need the console most. The secret then holds the record itself, encrypted for
+//! one member.
 
 use std::time::Duration;
 

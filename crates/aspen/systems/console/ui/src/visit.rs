@@ -121,11 +121,13 @@ fn with_doubt(mut error: ApiError) -> ApiError {
 }
 
 impl Visit {
-    /// Sends a request with the person's token. It is checked, counted and audited as if `aspen-cli` had sent it.
+    /// Sends a request with the person's token. It is checked, counted and audited as if `aspen-cli` had sent
+    /// it.
     pub fn ask<R: Request>(&self, request: R) -> BoxFuture<'_, Result<R::Reply, ApiError>> {
         Box::pin(async move {
             self.person.require(&request.needs())?;
-            // A node that checks no tokens refuses all doors. The forge still knows people there by their tokens.
+            // A node that checks no tokens refuses all doors. The forge still knows people there by their
+            // tokens.
             let is_checked_by_service =
                 self.site.ports.tokens == TokenPolicy::Ignored && request.needs().obeys_any_token();
             let origin = if matches!(self.person, Person::Trusted) || is_checked_by_service {

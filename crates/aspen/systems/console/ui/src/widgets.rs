@@ -33,7 +33,8 @@ pub fn search(name: &str, value: &str, label: &str, kept: &[(&str, &[u8])]) -> M
     }
 }
 
-/// A table around some `tr` elements. A title that begins with a blank is for numbers, whose cells are `td.number`.
+/// A table around some `tr` elements. A title that begins with a blank is for numbers, whose cells are
+/// `td.number`.
 pub fn table(titles: &[&str], rows: Markup) -> Markup {
     html! {
         div.box.scroll tabindex="0" {

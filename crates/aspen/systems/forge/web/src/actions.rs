@@ -1,10 +1,11 @@
 //! The forms of issues, patches and runs, and the requests that they send with the person's token.
 //!
-//! Invariant: an approval, a merge and a comment on a line name the commit and the base that their page has shown.
+//! Invariant: an approval, a merge and a comment on a line name the commit and the base that their page has
+//! shown.
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_ci::requests::{CancelRun, GetRun, RepeatRun};
-use aspen_console_ui::{Answer, Form, Page, Visit, button, done, facts, hidden};
+use aspen_console_ui::{Form, Page, PageResult, Visit, button, done, facts, hidden};
 use aspen_forge::requests::{ChangeReview, FileLine, GetReview, OpenIssue, Step};
 use aspen_forge::{Patch, RepoName, ReviewKind, State, Strategy, Summary};
 use axum::http::Uri;
@@ -91,7 +92,7 @@ pub(crate) fn review_form(
     }
 }
 
-pub(crate) async fn carry_out(visit: Visit, uri: Uri, form: Form) -> Answer {
+pub(crate) async fn carry_out(visit: Visit, uri: Uri, form: Form) -> PageResult {
     visit.person.require_login()?;
     let unknown = || not_found("there is no such action");
     let words: Vec<&str> = uri.path().split('/').filter(|word| !word.is_empty()).collect();
@@ -121,7 +122,7 @@ struct Action {
 }
 
 impl Action {
-    async fn new_issue(self) -> Answer {
+    async fn new_issue(self) -> PageResult {
         let (title, text) = (self.form.text("title")?, self.form.lines("text")?);
         let issue = self.visit.ask(OpenIssue { repo: self.repo, title, text }).await?;
         done(&page_of(&self.links, &issue), "The issue is open.")
@@ -148,7 +149,7 @@ impl Action {
         }
     }
 
-    async fn review(self, kind: ReviewKind, number: u64, verb: &str) -> Answer {
+    async fn review(self, kind: ReviewKind, number: u64, verb: &str) -> PageResult {
         let form = &self.form;
         let (step, note) = match verb {
             "close" => (Step::Close {}, "Closed."),
@@ -208,7 +209,7 @@ impl Action {
         })
     }
 
-    async fn run(self, number: u64, verb: &str) -> Answer {
+    async fn run(self, number: u64, verb: &str) -> PageResult {
         let Self { visit, form, repo, links } = self;
         let run = visit.ask(GetRun::now(repo.clone(), number)).await?.summary;
         let (title, effect) = match verb {

@@ -95,7 +95,8 @@ impl VolumeClient {
         Ok(lock(&self.transfers.access).get_or_insert(Arc::new(opened)).clone())
     }
 
-    /// Repeats a transfer with other members until the deadline. A transfer that makes progress may last longer.
+    /// Repeats a transfer with other members until the deadline. A transfer that makes progress may last
+    /// longer.
     async fn transfer<T, F>(&self, work: impl Fn(Blobs) -> F) -> Result<T, ApiError>
     where
         F: Future<Output = Result<T, BlobsError>>,

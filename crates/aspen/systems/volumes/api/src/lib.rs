@@ -4,7 +4,8 @@
 //! point into blobs. The leader carries out each [`Change`] in one transaction. [`VolumeClient`] sends the
 //! requests and moves the bytes.
 //!
-//! The token decides about a whole volume. Owners and modes are data, which the kernel of each machine enforces.
+//! The token decides about a whole volume. Owners and modes are data, which the kernel of each machine
+//! enforces.
 
 mod client;
 mod contents;

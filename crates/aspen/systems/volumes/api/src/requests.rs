@@ -319,7 +319,8 @@ request! {
     kind: |_| Kind::Write;
     needs: |it| needs(Role::Write, &it.volume.name);
 
-    /// Begins or renews the session of a mount, and answers with its id. The id is new if the session had ended.
+    /// Begins or renews the session of a mount, and answers with its id. The id is new if the session had
+    /// ended.
     pub struct RenewMount {
         /// The volume.
         pub volume: VolumeId,

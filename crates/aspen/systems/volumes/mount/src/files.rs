@@ -241,8 +241,8 @@ impl Mount {
     }
 }
 
-/// Rejects access control lists, which nothing would enforce, and capabilities, which the kernel asks for before
-/// each write.
+/// Rejects access control lists, which nothing would enforce, and capabilities, which the kernel asks for
+/// before each write.
 pub(crate) fn xattr_name(name: &OsStr) -> Result<Bytes> {
     let is_known = ["user.", "trusted.", "security."]
         .iter()

@@ -1,7 +1,7 @@
 //! Lets Ctrl-C end a call that waits for the cluster.
 //!
-//! The kernel reports each signal alike, but programs do not expect `EINTR` from a disk: git's progress timer would
-//! end a clone during an election. So the caller's pending signals decide (proc_pid_status(5)).
+//! The kernel reports each signal alike, but programs do not expect `EINTR` from a disk: git's progress timer
+//! would end a clone during an election. So the caller's pending signals decide (proc_pid_status(5)).
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,10 +1,11 @@
 //! A volume as a FUSE file system. `docs/design/volumes.md` gives the reasons.
 //!
-//! The kernel caches names and attributes for a second. `open` and each lock ask the leader, so they see all that
-//! another machine has closed or unlocked. Writes wait in memory until `close`, `fsync`, an unlock or a timer.
+//! The kernel caches names and attributes for a second. `open` and each lock ask the leader, so they see all
+//! that another machine has closed or unlocked. Writes wait in memory until `close`, `fsync`, an unlock or a
+//! timer.
 //!
-//! Invariants: `close` and `fsync` succeed only once the cluster has all earlier writes; the cluster hears of an
-//! unlock only after the writes under that lock; each future may be dropped at any point.
+//! Invariants: `close` and `fsync` succeed only once the cluster has all earlier writes; the cluster hears of
+//! an unlock only after the writes under that lock; each future may be dropped at any point.
 
 mod errors;
 mod files;

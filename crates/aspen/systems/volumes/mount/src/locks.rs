@@ -1,5 +1,5 @@
-//! Locks across machines. The mount decides among its own processes, and tells the leader the whole list of a file.
-//! So one more request repairs any request whose outcome is unknown.
+//! Locks across machines. The mount decides among its own processes, and tells the leader the whole list of a
+//! file. So one more request repairs any request whose outcome is unknown.
 //!
 //! Invariant: the leader has at least the locks of the table, while their session exists.
 

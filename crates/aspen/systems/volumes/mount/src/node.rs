@@ -89,8 +89,8 @@ pub(crate) fn time_left(asked: Instant) -> Duration {
 }
 
 impl State {
-    /// Takes an answer, unless it has overtaken a newer one. A later question wins even with a lower count, which
-    /// a restore causes.
+    /// Takes an answer, unless it has overtaken a newer one. A later question wins even with a lower count,
+    /// which a restore causes.
     pub(crate) fn observe(&mut self, inode: Inode, asked: Instant) {
         if inode.changes >= self.inode.changes || asked > self.answered {
             self.foreign_edits += u64::from(inode.version != self.inode.version);

@@ -1,7 +1,7 @@
 //! Checks the paths that the kernel has resolved from its cache.
 //!
-//! The leader checks the cached names that can have led to a file. If one is out of date, the mount answers `ESTALE`,
-//! and the kernel resolves the path once more, without its cache.
+//! The leader checks the cached names that can have led to a file. If one is out of date, the mount answers
+//! `ESTALE`, and the kernel resolves the path once more, without its cache.
 //!
 //! Invariant: that second attempt gets no `ESTALE`, since there is no third one.
 

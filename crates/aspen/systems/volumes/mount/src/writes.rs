@@ -1,7 +1,7 @@
 //! Collects writes, and sends them with the attributes that were set meanwhile.
 //!
-//! Invariant: writes stay until the cluster has them or their last writer is gone. So an `fsync` after a failed one
-//! succeeds only if it has stored everything.
+//! Invariant: writes stay until the cluster has them or their last writer is gone. So an `fsync` after a failed
+//! one succeeds only if it has stored everything.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -206,7 +206,8 @@ impl Mount {
         self.send_extents(update, &Extents::from_iter([Extent::inline(0, bytes)]), true).await
     }
 
-    /// Sets attributes and the size. Attributes travel with the writes that wait, which saves `cp -a` three requests.
+    /// Sets attributes and the size. Attributes travel with the writes that wait, which saves `cp -a` three
+    /// requests.
     pub(crate) async fn update(
         &self,
         node: &Node,
@@ -263,7 +264,8 @@ impl Mount {
         }
     }
 
-    /// The caller has waited for `sending` since `asked`. It shares a failure of that time, and does not wait again.
+    /// The caller has waited for `sending` since `asked`. It shares a failure of that time, and does not wait
+    /// again.
     async fn send_batch(&self, node: &Node, asked: Instant) -> Result<()> {
         let (update, extents) = {
             let mut state = node.state();

@@ -1,8 +1,8 @@
 //! Volumes in a member. The leader carries out each change of a tree in one transaction.
 //!
-//! Invariants: each entry names an inode; each folder but the root has one entry, and is below the root; an inode
-//! without entries is listed as an orphan; each change of a folder's entries or a file's chunks also writes its
-//! inode, so reading the inode guards a scan of them.
+//! Invariants: each entry names an inode; each folder but the root has one entry, and is below the root; an
+//! inode without entries is listed as an orphan; each change of a folder's entries or a file's chunks also
+//! writes its inode, so reading the inode guards a scan of them.
 
 mod compaction;
 mod contents;

@@ -16,7 +16,7 @@ pub const MAX_MOVE_DEPTH: usize = 900;
 pub const MAX_VOLUME_MOUNTS: usize = 2_000;
 /// Mounts with locks on one file; up to 3 KiB each.
 pub const MAX_LOCKING_MOUNTS: usize = 256;
-/// Time for which a silent mount keeps its open files, and the locks that nobody else wants.
+/// Time for which a silent mount keeps its open files, and the locks that no other mount wants.
 pub const SESSION_LIFE: Duration = Duration::from_secs(600);
 /// Time for which a file stays after its last name. A mount that has it open says so meanwhile.
 pub const ORPHAN_LIFE: Duration = Duration::from_secs(60);

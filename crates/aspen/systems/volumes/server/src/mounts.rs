@@ -125,7 +125,8 @@ pub(crate) async fn set_locks(
     request: SetFileLocks,
 ) -> Result<Locked, ApiError> {
     let _turn = volumes.turns.take(&request.volume.name, request.inode).await;
-    // A delayed repetition must not bring back a lock. A repeated release is harmless, and needs no stored reply.
+    // A delayed repetition must not bring back a lock. A repeated release is harmless, and needs no stored
+    // reply.
     let id = caller.request_id.filter(|_| !request.locks.is_empty());
     volumes.transactor().once(id, |txn| volumes.set_locks(txn, &request)).await
 }

@@ -121,7 +121,7 @@ impl Transaction<'_> {
         Ok(self.save(Inode { modified: self.request.time, ..folder }))
     }
 
-    /// Notes that an inode has lost a name. It stays for now, since a mount may have it open.
+    /// Notes that an inode has lost a name. The inode stays, since a mount may have it open.
     async fn unlink(&self, mut inode: Inode, is_folder: bool) -> Result<Inode, ApiError> {
         let fault = if is_folder { Fault::NotFolder } else { Fault::IsFolder };
         fault.unless(inode.is_folder() == is_folder)?;

@@ -10,28 +10,28 @@ use tokio::sync::OwnedMutexGuard;
 
 type Queue = Arc<tokio::sync::Mutex<()>>;
 /// The volume's name, since a caller may state any id, and the inode.
-type Place = (String, u64);
+type QueueKey = (String, u64);
 
 #[derive(Default)]
-pub(crate) struct Turns(Mutex<HashMap<Place, (Queue, usize)>>);
+pub(crate) struct Turns(Mutex<HashMap<QueueKey, (Queue, usize)>>);
 
 pub(crate) struct Turn<'t> {
     turns: &'t Turns,
-    place: Place,
+    key: QueueKey,
     guard: Option<OwnedMutexGuard<()>>,
 }
 
 impl Turns {
     /// Waits for earlier requests. Take several turns in the order of their inodes.
     pub(crate) async fn take(&self, volume: &str, inode: u64) -> Turn<'_> {
-        let place = (volume.to_owned(), inode);
+        let key = (volume.to_owned(), inode);
         let queue = {
             let mut queues = lock(&self.0);
-            let (queue, users) = queues.entry(place.clone()).or_default();
+            let (queue, users) = queues.entry(key.clone()).or_default();
             *users += 1;
             queue.clone()
         };
-        let mut turn = Turn { turns: self, place, guard: None };
+        let mut turn = Turn { turns: self, key, guard: None };
         turn.guard.replace(queue.lock_owned().await);
         turn
     }
@@ -40,9 +40,9 @@ impl Turns {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut queues = lock(&self.turns.0);
-        match queues.get_mut(&self.place) {
+        match queues.get_mut(&self.key) {
             Some((_, users)) if *users > 1 => *users -= 1,
-            _ => drop(queues.remove(&self.place)),
+            _ => drop(queues.remove(&self.key)),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_console_ui::text::visible;
-use aspen_console_ui::{Answer, Form, Page, Stop, Visit, button, done, hidden, table};
+use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, button, done, hidden, table};
 use maud::html;
 use net_types::NodeId;
 
@@ -13,7 +13,7 @@ fn under(title: String, name: &str) -> Page {
     Page::new(title).under("Daemons", "/daemons").under(name, address(name, ""))
 }
 
-pub(super) async fn nodes(visit: Visit) -> Answer {
+pub(super) async fn nodes(visit: Visit) -> PageResult {
     let name = name_of(&visit.query)?;
     let (place, members) =
         (daemons(&visit, &name)?.why(&name).await.map_err(failed)?, Members::of(&visit).await?);
@@ -60,7 +60,7 @@ async fn confirm(
     )
 }
 
-pub(super) async fn move_to(visit: Visit, form: Form) -> Answer {
+pub(super) async fn move_to(visit: Visit, form: Form) -> PageResult {
     let (name, to) = (name_of(&form)?, form.required("to")?);
     let (daemons, members) = (daemons(&visit, &name)?, Members::of(&visit).await?);
     let target =
@@ -76,7 +76,7 @@ pub(super) async fn move_to(visit: Visit, form: Form) -> Answer {
     done(&address(&name, ""), &format!("Asked the daemon to move to {target}."))
 }
 
-pub(super) async fn stop(visit: Visit, form: Form) -> Answer {
+pub(super) async fn stop(visit: Visit, form: Form) -> PageResult {
     let name = name_of(&form)?;
     let page = under(format!("Stop {name}?"), &name).command(["daemon", "stop", &name]);
     confirm(
@@ -92,7 +92,7 @@ pub(super) async fn stop(visit: Visit, form: Form) -> Answer {
     done(&address(&name, ""), "Asked the daemon to stop.")
 }
 
-pub(super) async fn start(visit: Visit, form: Form) -> Answer {
+pub(super) async fn start(visit: Visit, form: Form) -> PageResult {
     let name = name_of(&form)?;
     // Only a daemon that exists gets a line in the audit.
     info(&visit, &name).await?;

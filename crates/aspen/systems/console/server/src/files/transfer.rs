@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_blobs::{BlobsError, Rights};
-use aspen_console_ui::{Answer, Person, Visit, done, download};
+use aspen_console_ui::{PageResult, Person, Visit, done, download};
 use aspen_transfers::{Incoming, Outgoing, Reservation, Transfer, Transfers};
 use axum::Extension;
 use axum::body::{Body, HttpBody};
@@ -33,7 +33,7 @@ fn unavailable(error: impl ToString) -> ApiError {
     ApiError::new(ErrorCode::ServiceUnavailable, error.to_string())
 }
 
-pub(super) async fn send(visit: Visit, Extension(client): Extension<Client>) -> Answer {
+pub(super) async fn send(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
     send_blob(&visit, client, visit.query.required("hash")?, &visit.query.bytes("name")).await
 }
 
@@ -43,7 +43,7 @@ pub(crate) async fn send_blob(
     client: Client,
     hash: BlobHash,
     name: &[u8],
-) -> Answer {
+) -> PageResult {
     let (blobs, blob) = (blobs(visit, Rights::Read)?, info(visit, hash).await?);
     if blob.is_folder {
         return Err(failed(BlobError::IsFolder(hash)).into());
@@ -78,7 +78,7 @@ pub(super) async fn receive(
     visit: Visit,
     Extension(client): Extension<Client>,
     body: Body,
-) -> Answer {
+) -> PageResult {
     let blobs = blobs(&visit, Rights::Write)?.with_room().await;
     let name: String = visit
         .query

@@ -1,7 +1,7 @@
 //! One job with its error, its data and the end of its log.
 
 use aspen_console_ui::text::{visible, visible_lines, when};
-use aspen_console_ui::{Answer, Form, Page, Stop, Visit, alert, button, done, facts, notice};
+use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, alert, button, done, facts, notice};
 use aspen_jobs::requests::{CancelJob, GetJob, JobDetails, ReadJobLog, RemoveJob, RetryJob};
 use aspen_jobs::{Job, JobId, JobStatus};
 use aspen_part::Reference;
@@ -77,7 +77,7 @@ fn actions(job: &Job) -> Markup {
     }
 }
 
-pub(super) async fn show(visit: Visit) -> Answer {
+pub(super) async fn show(visit: Visit) -> PageResult {
     let id: JobId = visit.query.required("id")?;
     let JobDetails { job, data, result, .. } =
         visit.ask(GetJob { should_include_data: true, ..GetJob::now(id.clone()) }).await?;
@@ -105,7 +105,7 @@ pub(super) async fn show(visit: Visit) -> Answer {
     })
 }
 
-pub(super) async fn retry(visit: Visit, form: Form) -> Answer {
+pub(super) async fn retry(visit: Visit, form: Form) -> PageResult {
     let job = visit.ask(RetryJob { id: form.required("id")? }).await?;
     done(&job_link(&job.id), "The job runs again.")
 }
@@ -128,7 +128,7 @@ async fn confirmed(
     Ok(job.id)
 }
 
-pub(super) async fn cancel(visit: Visit, form: Form) -> Answer {
+pub(super) async fn cancel(visit: Visit, form: Form) -> PageResult {
     let id = confirmed(
         &visit,
         &form,
@@ -141,7 +141,7 @@ pub(super) async fn cancel(visit: Visit, form: Form) -> Answer {
     )
 }
 
-pub(super) async fn remove(visit: Visit, form: Form) -> Answer {
+pub(super) async fn remove(visit: Visit, form: Form) -> PageResult {
     let id =
         confirmed(&visit, &form, ["Remove", "rm", "Its data, its result and its log are lost."])
             .await?;

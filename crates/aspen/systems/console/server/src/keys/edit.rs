@@ -8,7 +8,7 @@ use aspen_api::kv::{
 };
 use aspen_api::{ApiError, ErrorCode, Key, Revision, invalid};
 use aspen_blobs::large::is_large;
-use aspen_console_ui::{Answer, Form, Page, Visit, done, hidden};
+use aspen_console_ui::{Form, Page, PageResult, Visit, done, hidden};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use maud::{Markup, html};
 
@@ -50,7 +50,7 @@ fn form(visit: &Visit, key: Markup, value: &[u8], current: Option<&Item>, back: 
     } }
 }
 
-pub(super) async fn new(visit: Visit) -> Answer {
+pub(super) async fn new(visit: Visit) -> PageResult {
     let start = visit.query.text("key")?;
     let key = html! { label { "Key" input name="key" value=(start) required autofocus autocapitalize="off"; } };
     let page = Page::new("New key").under("Keys", "/keys").command([
@@ -64,7 +64,7 @@ pub(super) async fn new(visit: Visit) -> Answer {
 }
 
 /// With a revision, the form begins with that older value.
-pub(super) async fn change(visit: Visit) -> Answer {
+pub(super) async fn change(visit: Visit) -> PageResult {
     let key = key_of(&visit.query)?;
     let current = visit.ask(ReadKey::newest(key.clone())).await?;
     let item =
@@ -132,7 +132,7 @@ async fn write(
     result.is_success().then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Conflict, conflict))
 }
 
-pub(super) async fn save(visit: Visit, form: Form) -> Answer {
+pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
     let (key, mut value) = (key_of(&form)?, form.lines("value")?.into_bytes());
     if !form.bytes("hex").is_empty() {
         value.retain(|byte| !byte.is_ascii_whitespace());
@@ -153,7 +153,7 @@ pub(super) async fn save(visit: Visit, form: Form) -> Answer {
     done(&key_link("key", &key, None), "Saved.")
 }
 
-pub(super) async fn delete(visit: Visit, form: Form) -> Answer {
+pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
     let key = key_of(&form)?;
     let item = read(&visit, &key, None).await?;
     let page = Page::new(format!("Delete {key}?"))

@@ -3,7 +3,7 @@
 use aspen_api::kv::{Consistency, ScanKeys, ScanResult};
 use aspen_api::{Action, ApiError, ErrorCode, KeyRange, Prefix, Revision, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
-use aspen_console_ui::{Answer, Person, Visit, empty, link, pager, search, table};
+use aspen_console_ui::{PageResult, Person, Visit, empty, link, pager, search, table};
 use bytes::Bytes;
 use maud::{Markup, html};
 
@@ -93,7 +93,7 @@ impl Listing<'_> {
     }
 }
 
-pub(super) async fn show(visit: Visit) -> Answer {
+pub(super) async fn show(visit: Visit) -> PageResult {
     let wanted =
         Prefix::new(visit.query.bytes("prefix")).map_err(|error| invalid(error.to_string()))?;
     let (readable, prefix) = (allowed(&visit, Action::Read, &wanted), wanted.as_bytes());

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use aspen_api::{ApiError, ErrorCode, SecretText, invalid};
 use aspen_auth::Token;
-use aspen_console_ui::{Answer, Fields, Form, Page, Person, Stop, Visit, done, link};
+use aspen_console_ui::{Fields, Form, Page, PageResult, Person, Stop, Visit, done, link};
 use aspen_secrets::{Operation, ROOT_TOKEN_FILE, SecretsCall};
 use maud::html;
 use net_types::lock;
@@ -24,7 +24,7 @@ fn session_of(visit: &Visit) -> Option<blake3::Hash> {
     Some(blake3::hash(session.as_bytes()))
 }
 
-pub(super) async fn ask_for_token() -> Answer {
+pub(super) async fn ask_for_token() -> PageResult {
     Page::new("Secrets").show(html! { form.card.stack.narrow method="post" action="/secrets/unlock" {
         p { "Secrets need a token, also where nothing else does. The first token is in the file " code { (ROOT_TOKEN_FILE) } ", beside the ticket." }
         label { "Token" input type="password" name="token" required autofocus; }
@@ -32,7 +32,7 @@ pub(super) async fn ask_for_token() -> Answer {
     } })
 }
 
-pub(super) async fn unlock(visit: Visit, form: Form) -> Answer {
+pub(super) async fn unlock(visit: Visit, form: Form) -> PageResult {
     let session = session_of(&visit).ok_or_else(|| invalid("your session has a token already"))?;
     let token = SecretText::new(form.text("token")?.trim().to_owned());
     call(&visit, &token, Operation::Read, "auth/token/lookup-self", json!({})).await?;

@@ -3,7 +3,7 @@
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_console_ui::limits::MAX_FORM_FIELDS;
 use aspen_console_ui::text::visible;
-use aspen_console_ui::{Answer, Form, Page, Visit, done, hidden};
+use aspen_console_ui::{Form, Page, PageResult, Visit, done, hidden};
 use aspen_secrets::Operation;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
@@ -45,7 +45,7 @@ fn fields_form(
     } }
 }
 
-pub(super) async fn new(visit: Visit) -> Answer {
+pub(super) async fn new(visit: Visit) -> PageResult {
     let mut secret = Secret::of(&visit, &visit.query).await?;
     let path = html! { label { "Path" input name="path" value=(secret.path) required autofocus autocapitalize="off"; } };
     let form = fields_form(&secret, path, "0", &Map::new());
@@ -59,7 +59,7 @@ pub(super) async fn new(visit: Visit) -> Answer {
         .show(form)
 }
 
-pub(super) async fn change(visit: Visit, form: Form) -> Answer {
+pub(super) async fn change(visit: Visit, form: Form) -> PageResult {
     let secret = Secret::of(&visit, &form).await?;
     let (version, fields) = match secret.read("data", None).await {
         Ok(found) => (
@@ -110,14 +110,14 @@ fn typed_fields(form: &Form) -> Result<Map<String, Value>, ApiError> {
         .ok_or_else(|| invalid("a secret needs a field"))
 }
 
-pub(super) async fn save(visit: Visit, form: Form) -> Answer {
+pub(super) async fn save(visit: Visit, form: Form) -> PageResult {
     let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
     let arguments = json!({ "data": typed_fields(&form)?, "options": { "cas": version } });
     let written = secret.call(Operation::Write, "data", arguments).await?;
     done(&secret.link("/secret", &secret.path), &format!("Saved version {}.", written["version"]))
 }
 
-pub(super) async fn delete(visit: Visit, form: Form) -> Answer {
+pub(super) async fn delete(visit: Visit, form: Form) -> PageResult {
     let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
     let page = under(format!("Delete version {version} of {}?", secret.path), &secret);
     let effect = html! { p { "Programs can no longer read this version, and get no older one in its place. You can restore it." } };
@@ -130,13 +130,13 @@ pub(super) async fn delete(visit: Visit, form: Form) -> Answer {
     done(&secret.link("/secret", &secret.path), &format!("Deleted version {version}."))
 }
 
-pub(super) async fn undelete(visit: Visit, form: Form) -> Answer {
+pub(super) async fn undelete(visit: Visit, form: Form) -> PageResult {
     let (secret, version) = (Secret::of(&visit, &form).await?, form.required::<u64>("version")?);
     secret.call(Operation::Write, "undelete", json!({ "versions": [version] })).await?;
     done(&secret.link("/secret", &secret.path), &format!("Restored version {version}."))
 }
 
-pub(super) async fn erase(visit: Visit, form: Form) -> Answer {
+pub(super) async fn erase(visit: Visit, form: Form) -> PageResult {
     let secret = Secret::of(&visit, &form).await?;
     let about = secret.read("metadata", None).await?;
     let seen = format!("{} {}", about["current_version"], about["created_time"]);

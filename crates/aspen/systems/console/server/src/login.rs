@@ -27,12 +27,20 @@ async fn create_link(
 ) -> Result<ConsoleLink, ApiError> {
     let person = Person::of(&site, caller.token.map(|token| token.0)).await?;
     let code = Pass::Link.issue(&site, &person).await?;
+    // This follows the issue, so that a rotation cannot fall between the two.
+    if let (Person::Trusted, aspen_api::service::Origin::Mesh(peer)) = (&person, caller.origin)
+        && (site.mesh.lacks_new_secret(peer.node_id()) || site.mesh.is_guest(peer.node_id()))
+    {
+        let text = "the console needs a token, or a ticket with the current mesh secret";
+        return Err(ApiError::new(aspen_api::ErrorCode::Forbidden, text));
+    }
     let path = SecretText::new(format!("login?code={code}"));
     Ok(ConsoleLink { path, ttl_ms: LINK_LIFE.as_millis() as u64, is_local: is_local(&code) })
 }
 
 pub(crate) fn routes() -> Router<Services> {
-    Router::new().route("/", get(with_link).post(with_token))
+    // A link must outlast the `HEAD` of a program that checks it.
+    Router::new().route("/", get(with_link).head(async || ()).post(with_token))
 }
 
 pub(crate) fn logout_routes() -> Router<Services> {

@@ -94,8 +94,12 @@ pub(crate) fn daemons(visit: &Visit, daemon: &str) -> Result<Daemons, ApiError> 
 
 /// Notes who asks for a change, before the change. The mesh notes its outcome under the name of this member.
 pub(crate) async fn audit(visit: &Visit, what: String) -> Result<(), ApiError> {
-    let Person::Holder(_, token) = &visit.person else { return Ok(()) };
-    let line = (token.holder.clone(), format!("ask the console to {what}"), true);
+    let holder = if let Person::Holder(_, token) = &visit.person {
+        token.holder.clone()
+    } else {
+        String::new()
+    };
+    let line = (holder, format!("ask the console to {what}"), true);
     match visit.site.member.audit(vec![line.clone()], MESH_AUDIT_LIFE).await {
         // As for requests: removing a file is a way out of full disks.
         Err(error) if error.code == ErrorCode::DiskFull => {

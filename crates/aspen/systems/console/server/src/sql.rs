@@ -33,7 +33,7 @@ pub(crate) fn routes() -> Router<Services> {
 }
 
 fn page(sql: &str, result: Markup) -> PageResult {
-    Page::new("SQL").command(["sql", if sql.is_empty() { EXAMPLES[3].1 } else { sql }]).show(html! {
+    Page::new("SQL").command(["sql", "--", if sql.is_empty() { EXAMPLES[3].1 } else { sql }]).show(html! {
         form.card.stack method="post" action="/sql" {
             label { "Query" textarea name="query" rows="5" required autofocus spellcheck="false" placeholder="SELECT key, value FROM kv LIMIT 10" { (sql) } }
             div.bar {

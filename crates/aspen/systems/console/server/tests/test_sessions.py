@@ -1,5 +1,8 @@
 """Logins, their ends, and members that die."""
 
+import http.client
+import ssl
+
 from console import Case, address, expect
 from nodes import eventually
 
@@ -16,6 +19,18 @@ class Sessions(Case):
         expect(page).to_have_url("/tables?q=job")
         self.cli("token", "revoke", login.name)
         eventually(lambda: page.reload().status == 401)
+
+    def test_a_form_that_was_held_open_ends_with_its_token(self):
+        login = self.cluster.login("log-full:")
+        page, body = self.open("/logs", login), f"name={self.name}&event=late".encode()
+        cookie = "; ".join("{name}={value}".format(**it) for it in page.context.cookies())
+        door = http.client.HTTPSConnection("127.0.0.1", 7081, context=ssl._create_unverified_context())
+        self.addCleanup(door.close)
+        door.request("POST", "/logs/append", headers={"Cookie": cookie, "Origin": address(1), "Content-Length": len(body)})
+        self.cli("token", "revoke", login.name)
+        eventually(lambda: page.reload().status == 401)
+        door.send(body)
+        self.assertEqual(door.getresponse().status, 401)
 
     def test_a_link_works_once(self):
         link = self.cli("console").strip()

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
-use crate::limits::MAX_FORM_FIELDS;
+use crate::limits::{FORM_TIME, MAX_FORM_FIELDS};
 use crate::visit::Admission;
 use crate::{Page, Stop, hidden};
 
@@ -109,15 +109,18 @@ impl<S: Send + Sync> FromRequest<S> for Form {
     type Rejection = Stop;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Stop> {
-        let action = request
+        let admission = request
             .extensions()
             .get::<Admission>()
-            .map(|it| it.address.clone())
-            .unwrap_or_default();
-        let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|_| {
+            .cloned()
+            .ok_or_else(|| invalid("the form is no part of the console"))?;
+        let body = tokio::time::timeout(FORM_TIME, Bytes::from_request(request, state)).await;
+        let body = body.ok().and_then(Result::ok).ok_or_else(|| {
             ApiError::new(ErrorCode::TooLarge, "the form is too large or incomplete")
         })?;
+        // The sender decides when the body arrives.
+        admission.check_again().await?;
+        let action = admission.address;
         Ok(Self { fields: Fields::parse(&body)?, action })
     }
 }

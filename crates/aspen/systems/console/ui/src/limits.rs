@@ -20,3 +20,5 @@ pub const MAX_LIVE_PAGES: usize = 128;
 pub const MAX_TEAM_LIVE_PAGES: usize = 16;
 /// Time between two looks at a live page.
 pub const LIVE_INTERVAL: Duration = Duration::from_millis(1_500);
+/// Time in which the body of a form must arrive.
+pub const FORM_TIME: Duration = Duration::from_secs(60);

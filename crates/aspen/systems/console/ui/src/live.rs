@@ -77,7 +77,10 @@ impl Follower {
                     self.is_over = true;
                     let message =
                         error.map(|error| error.message.clone()).filter(|text| !text.is_empty());
-                    ("problem", message.unwrap_or_else(|| "load the page again".to_owned()))
+                    (
+                        "problem",
+                        message.unwrap_or_else(|| "load the page again, or log in".to_owned()),
+                    )
                 }
             };
         (person, Event::default().event(name).data(data.replace('\r', "")))

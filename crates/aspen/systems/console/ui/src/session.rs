@@ -44,6 +44,11 @@ fn member_key(site: &Site) -> [u8; 64] {
     (site.sign)(b"aspen console key", &[])
 }
 
+/// Stands for a ticket where a record has no token. A new mesh secret so ends these sessions.
+fn ticket_mark(site: &Site) -> Bytes {
+    site.mesh.secrets().current.tag(b"aspen console ticket", &[]).to_vec().into()
+}
+
 fn unanswered(_: tokio::time::error::Elapsed) -> ApiError {
     ApiError::new(ErrorCode::Timeout, "the cluster does not answer")
 }
@@ -61,12 +66,13 @@ impl Pass {
         XChaCha20Poly1305::new(self.derive("aspen console record", secret).as_bytes().into())
     }
 
-    /// Nonce, tag, and then encrypted: the end in Unix milliseconds, and the token if there is one.
+    /// Nonce, tag, and then encrypted: the end in Unix milliseconds, and the token or the mark of the ticket.
     fn seal(self, site: &Site, secret: &[u8], person: &Person, life: Duration) -> Vec<u8> {
         let (end, nonce) =
             (site.member.wall().0 + life.as_millis() as u64, rand::random::<[u8; 24]>());
         let mut text =
-            [&end.to_be_bytes()[..], person.token().map_or(&[][..], |token| token)].concat();
+            [&end.to_be_bytes()[..], &person.token().cloned().unwrap_or_else(|| ticket_mark(site))]
+                .concat();
         let tag = self.cipher(secret).encrypt_in_place_detached(&nonce.into(), &[], &mut text);
         [&nonce[..], &tag.expect("a token is far below the cipher's limit"), &text].concat()
     }
@@ -119,8 +125,11 @@ impl Pass {
             Self::Session => "your session has ended",
             Self::Link => "this link was used already, or has expired",
         };
-        let token = token.ok_or_else(|| ApiError::new(ErrorCode::Unauthorized, ended))?;
-        Person::of(site, Some(token).filter(|token| !token.is_empty())).await
+        let mark = ticket_mark(site);
+        let token = token
+            .filter(|token| token.len() != mark.len() || *token == mark)
+            .ok_or_else(|| ApiError::new(ErrorCode::Unauthorized, ended))?;
+        Person::of(site, Some(token).filter(|token| *token != mark)).await
     }
 
     async fn read(self, site: &Site, key: &String) -> Result<Option<Bytes>, ApiError> {
@@ -182,6 +191,10 @@ mod tests {
         );
         Pass::Session.end(&site, &cookie).await.unwrap();
         assert!(!works(Pass::Session, &cookie).await && !works(Pass::Session, "local.").await);
+        let before_rotation = Pass::Session.issue(&site, &Person::Trusted).await.unwrap();
+        let secrets = site.mesh.secrets();
+        site.mesh.set_secrets(secrets.guest_key().into()).unwrap();
+        assert!(!works(Pass::Session, &before_rotation).await);
         let expired = Pass::Session.seal(&site, b"key", &Person::Trusted, Duration::ZERO);
         assert_eq!(Pass::Session.open(&site, b"key", &expired), None);
     }

@@ -19,7 +19,7 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
     {
         true => word.into(),
         // A copy of the escaped text must name the same thing.
-        false if visible(word) != word => {
+        false if word.split('\n').any(|line| visible(line) != line) => {
             let byte = |byte: u8| match byte.is_ascii_alphanumeric() {
                 true => char::from(byte).to_string(),
                 false => format!("\\x{byte:02x}"),

@@ -86,6 +86,18 @@ pub(crate) struct Admission {
     pub(crate) address: String,
 }
 
+impl Admission {
+    pub(crate) async fn check_again(&self) -> Result<(), ApiError> {
+        match (&self.session, self.person.token()) {
+            (Some(secret), _) => {
+                crate::session::Pass::Session.redeem(&self.site, secret).await.map(drop)
+            }
+            (None, Some(token)) => Person::of(&self.site, Some(token.clone())).await.map(drop),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
 /// One request for a page. Handlers take it as an argument.
 #[derive(Clone)]
 pub struct Visit {
@@ -125,23 +137,39 @@ impl Visit {
     /// it.
     pub fn ask<R: Request>(&self, request: R) -> BoxFuture<'_, Result<R::Reply, ApiError>> {
         Box::pin(async move {
-            self.person.require(&request.needs())?;
-            // A node that checks no tokens refuses all doors. The forge still knows people there by their
-            // tokens.
-            let is_checked_by_service =
-                self.site.ports.tokens == TokenPolicy::Ignored && request.needs().obeys_any_token();
-            let origin = if matches!(self.person, Person::Trusted) || is_checked_by_service {
-                Origin::Process
-            } else {
-                DOOR
-            };
+            let (origin, token) = self.sender(&request.needs())?;
             let is_write = request.kind() == aspen_api::Kind::Write;
             if is_write {
                 self.await_leader().await?;
             }
-            let answer = self.services.of(origin).ask(self.person.token(), &request).await;
+            let answer = self.services.of(origin).ask(token, &request).await;
             answer.map_err(|error| if is_write { with_doubt(error) } else { error })
         })
+    }
+
+    /// `UNAUTHORIZED` if the session or the token has ended since the request began. Call it during long
+    /// transfers.
+    pub async fn check_again(&self) -> Result<(), ApiError> {
+        let Self { site, person, session, .. } = self.clone();
+        Admission { site, person, session, address: String::new() }.check_again().await
+    }
+
+    /// As whom a request is sent. A node that checks no tokens refuses all doors.
+    fn sender(&self, needs: &Needs<'_>) -> Result<(Origin, Option<&Bytes>), ApiError> {
+        self.person.require(needs)?;
+        match self.person.token() {
+            Some(token) if self.site.ports.tokens != TokenPolicy::Ignored => {
+                Ok((DOOR, Some(token)))
+            }
+            // The forge still knows people there by their tokens.
+            Some(token) if needs.obeys_any_token() => Ok((Origin::Process, Some(token))),
+            _ if self.person.is_admin() => Ok((Origin::Process, None)),
+            _ => {
+                let text = "this node checks no tokens, so your token opens only repositories. Log in without a token, or \
+                            start the node with --enable-token-auth";
+                Err(ApiError::new(ErrorCode::Forbidden, text))
+            }
+        }
     }
 
     /// A write to a leader that has just died cannot be repeated, but a read can.

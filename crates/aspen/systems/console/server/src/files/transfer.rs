@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_blobs::{BlobsError, Rights};
-use aspen_console_ui::{PageResult, Person, Visit, done, download};
+use aspen_console_ui::{PageResult, Visit, done, download};
 use aspen_transfers::{Incoming, Outgoing, Reservation, Transfer, Transfers};
 use axum::Extension;
 use axum::body::{Body, HttpBody};
@@ -57,7 +57,12 @@ pub(crate) async fn send_blob(
         Some(memory),
     )
     .await;
-    download(name, blob.bytes, Body::from_stream(bytes.map_err(unavailable)?))
+    let visit = Arc::new(visit.clone());
+    let checked = bytes.map_err(unavailable)?.then(move |piece| {
+        let visit = visit.clone();
+        async move { visit.check_again().await.and(piece.map_err(unavailable)) }
+    });
+    download(name, blob.bytes, Body::from_stream(checked))
 }
 
 async fn pass_on(
@@ -92,7 +97,7 @@ pub(super) async fn receive(
         let (data, ()) =
             try_join(async { Ok(blobs.send(reader).await?) }, pass_on(body, sender, &mut memory))
                 .await?;
-        Person::of(&visit.site, visit.person.token().cloned()).await?;
+        visit.check_again().await?;
         // A member may lower the copies of an existing name, but an upload must not. Three are usual.
         let copies = blobs.info(data.hash).await?.and_then(|blob| blob.names.get(&name).copied());
         let options = KeepOptions {

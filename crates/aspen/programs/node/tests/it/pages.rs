@@ -52,7 +52,10 @@ impl Browser {
         let answer = String::from_utf8_lossy(&answer);
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         let others = head.replace("script-src 'sha256-", "");
-        assert!(head.contains("default-src 'none'") && !others.contains("script"), "{path}: {head}");
+        assert!(
+            head.contains("default-src 'none'") && !others.contains("script"),
+            "{path}: {head}"
+        );
         assert!(head.contains("x-content-type-options: nosniff"), "{path}: {head}");
         if head.contains("content-type: text/html") {
             assert!(body.ends_with("</html>"), "{path} is incomplete");
@@ -150,10 +153,7 @@ fn every_page_needs_the_right_to_read_its_repository() {
         let path = format!("{APP}{page}");
         for password in ["", "wrong"] {
             let refused = Browser::of(&node, password).get(&path);
-            assert!(
-                refused.status == 401 && refused.body.contains("<h1>Log in"),
-                "{page}"
-            );
+            assert!(refused.status == 401 && refused.body.contains("<h1>Log in"), "{page}");
         }
         assert_eq!((other.get(&path).status, reader.get(&path).status), (403, status), "{page}");
     }

@@ -156,7 +156,7 @@ impl Extents {
             {
                 match runs.last_mut() {
                     Some(run) if run.end == part.start && run.end % CHUNK_BYTES != 0 => {
-                        run.end = part.range().end
+                        run.end = part.range().end;
                     }
                     _ => runs.push(part.range()),
                 }

@@ -96,7 +96,7 @@ impl Mount {
             let result = self.renew().await;
             match &result {
                 Err(error) if !has_failed => {
-                    tracing::warn!(%error, "cannot reach the volume; retrying")
+                    tracing::warn!(%error, "cannot reach the volume; retrying");
                 }
                 Ok(()) if has_failed => tracing::info!("the volume answers again"),
                 _ => {}

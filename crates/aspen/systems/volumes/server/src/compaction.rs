@@ -73,7 +73,7 @@ async fn merge(blobs: &Blobs, extents: &Extents) -> Result<Extents, ApiError> {
     let start = extents.iter().next().map_or(0, |first| first.start);
     let mut merged = vec![0; (extents.end() - start) as usize];
     let mut fill = |at: u64, bytes: &[u8]| {
-        merged[(at - start) as usize..][..bytes.len()].copy_from_slice(bytes)
+        merged[(at - start) as usize..][..bytes.len()].copy_from_slice(bytes);
     };
     extents.iter().for_each(|extent| fill(extent.start, extent.bytes().map_or(&[], |bytes| bytes)));
     let reads = stream::iter(blobs_of(extents.iter())).map(|blob| read(blobs.clone(), blob));

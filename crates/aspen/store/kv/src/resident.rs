@@ -1,5 +1,5 @@
-//! What can be done at once: work that is small, reads nothing from a medium, and takes nothing out of a queue,
-//! since the row that comes next there may be behind many that were removed.
+//! What can be done at once: work that is small, reads nothing from a medium, and leaves the head of a long queue
+//! alone, since the next row may be behind many removed rows.
 //!
 //! A node does such work on the thread that also keeps its peers informed, and everything else apart from
 //! it. Nothing but time depends on the answer.
@@ -9,7 +9,7 @@ use aspen_api::kv::{
 };
 
 use crate::dedup::has_written_lately;
-use crate::layout::{ItemMeta, lease_key, reply_key};
+use crate::layout::{ItemMeta, expiry_key, lease_key, reply_key};
 use crate::limits::REMOVED_ROW_BYTES;
 use crate::shares::Owner;
 use crate::versions::Deadline;
@@ -37,7 +37,7 @@ pub fn quick_cost<T: ReadTables>(
         return None;
     }
     match &proposal.command {
-        Command::Transact { request } => transaction_cost(tables, request),
+        Command::Transact { request } => transaction_cost(tables, header, request),
         Command::Compact { .. } | Command::Step { .. } => Some(1),
         Command::LeaseGrant { .. }
         | Command::LeaseRevoke { .. }
@@ -46,7 +46,11 @@ pub fn quick_cost<T: ReadTables>(
     }
 }
 
-fn transaction_cost<T: ReadTables>(tables: &T, request: &Transact) -> Option<usize> {
+fn transaction_cost<T: ReadTables>(
+    tables: &T,
+    header: &Header,
+    request: &Transact,
+) -> Option<usize> {
     let steps = request.then.iter().chain(&request.otherwise).map(|step| match step {
         TransactionOperation::Write { operation, .. } => match operation {
             WriteOperation::Set { lifetime: Lifetime::Lease { .. }, .. } => None,
@@ -67,11 +71,22 @@ fn transaction_cost<T: ReadTables>(tables: &T, request: &Transact) -> Option<usi
         let (key, more) = touched?;
         let found = resident(tables, key.as_bytes())?;
         let is_plain = |found: ItemMeta| {
-            found.deadline() == Deadline::NONE
+            found.lease_id.is_none()
+                && found
+                    .expires_at_ms
+                    .is_none_or(|at_ms| is_unqueued_quickly(tables, header, key.as_bytes(), at_ms))
                 && found.owner.is_none_or(|owner| has_usage(tables, owner))
         };
         found.is_none_or(is_plain).then_some(cost + more)
     })
+}
+
+/// Whether a key's deadline leaves the queue of deadlines without a read of the medium or a long walk.
+fn is_unqueued_quickly<T: ReadTables>(tables: &T, header: &Header, key: &[u8], at_ms: u64) -> bool {
+    let mut row_key = Vec::new();
+    expiry_key(at_ms, key, &mut row_key);
+    tables.is_resident(TableId::Expiry, &row_key)
+        && (at_ms > header.next_deadline_ms || tables.is_small(TableId::Expiry))
 }
 
 /// Whether the sums of a team, and of all teams, are in memory.

@@ -69,6 +69,11 @@ pub trait ReadTables {
     /// Whether [`ReadTables::get`] of `key` reads nothing from a medium.
     fn is_resident(&self, table: TableId, key: &[u8]) -> bool;
 
+    /// Whether a walk over the whole table is known to be short, and to read nothing from a medium.
+    fn is_small(&self, _table: TableId) -> bool {
+        false
+    }
+
     /// The rows with `from <= key`, and `key < to` if there is a `to`. Empty if `to <= from`.
     fn range(
         &self,

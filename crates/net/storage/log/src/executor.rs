@@ -1,8 +1,8 @@
 //! Where the writer runs and how it is woken.
 
+use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, mpsc};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -25,43 +25,69 @@ type Work = Box<dyn FnOnce() + Send>;
 
 /// Threads that write for many logs. They end with the last clone.
 #[derive(Clone)]
-pub struct WriterPool {
-    work: Arc<mpsc::Sender<Work>>,
-    /// Pieces of work that wait for a thread.
-    waiting: Arc<AtomicUsize>,
+pub struct WriterPool(Arc<Threads>);
+
+/// Ends the threads when dropped.
+#[derive(Default)]
+struct Threads(Arc<Mutex<Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    /// At most one piece for each log.
+    work: VecDeque<Work>,
+    /// A stack, since the caches still hold the last thread's memory.
+    idle: Vec<Thread>,
+    is_closed: bool,
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        let mut queue = lock(&self.0);
+        queue.is_closed = true;
+        queue.idle.iter().for_each(Thread::unpark);
+    }
+}
+
+/// Waits for work. Returns `None` after the end of the pool.
+fn next_work(queue: &Mutex<Queue>) -> Option<Work> {
+    let own = std::thread::current();
+    loop {
+        let mut queue = lock(queue);
+        // A thread may wake up by itself.
+        queue.idle.retain(|thread| thread.id() != own.id());
+        if queue.is_closed || !queue.work.is_empty() {
+            return queue.work.pop_front();
+        }
+        queue.idle.push(own.clone());
+        drop(queue);
+        std::thread::park();
+    }
 }
 
 impl WriterPool {
     /// Starts `threads` threads. Each syncs one log at a time.
     pub fn start(threads: usize) -> io::Result<Self> {
-        let (sender, work) = mpsc::channel::<Work>();
-        let (work, waiting) = (Arc::new(Mutex::new(work)), Arc::<AtomicUsize>::default());
+        let pool = Threads::default();
         for _ in 0..threads {
-            let (work, waiting) = (work.clone(), waiting.clone());
-            let run = move || {
-                loop {
-                    // The lock is free again while the work is done.
-                    let next = lock(&work).recv();
-                    let Ok(next) = next else { return };
-                    waiting.fetch_sub(1, Ordering::Relaxed);
-                    next();
-                }
-            };
+            let queue = pool.0.clone();
+            let run = move || std::iter::from_fn(|| next_work(&queue)).for_each(|work| work());
             std::thread::Builder::new().name("logs".into()).spawn(run)?;
         }
-        Ok(Self { work: Arc::new(sender), waiting })
+        Ok(Self(Arc::new(pool)))
     }
 
-    /// Has a thread do some work.
+    /// Has a thread do some work. Wakes one thread at most.
     pub(crate) fn run(&self, work: impl FnOnce() + Send + 'static) {
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        // Fails only without threads, and these end with the last pool.
-        let _ = self.work.send(Box::new(work));
+        let mut queue = lock(&self.0.0);
+        queue.work.push_back(Box::new(work));
+        let thread = queue.idle.pop();
+        drop(queue);
+        thread.iter().for_each(Thread::unpark);
     }
 
     /// Whether other work waits for a thread.
     pub(crate) fn is_busy(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+        !lock(&self.0.0).work.is_empty()
     }
 }
 

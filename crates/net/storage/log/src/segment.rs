@@ -4,6 +4,7 @@
 //! outgrows `capacity`.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use net_disk::{Disk, DiskFile};
@@ -15,6 +16,10 @@ use crate::record::{SEGMENT_HEADER_BYTES, Seed};
 pub(crate) const SPARE_NAME: &str = "spare";
 /// A segment without a durable header; it gets its own name once the header is durable.
 pub(crate) const FRESH_NAME: &str = "fresh";
+/// Bytes of a block of the file system.
+const BLOCK_BYTES: u64 = 4 << 10;
+/// Zeros that are written ahead of the records at most. One sync takes them along.
+const MAX_ZEROED_BYTES: u64 = 256 << 10;
 
 /// Name of the file of a segment.
 pub(crate) fn file_name(sequence: u64) -> String {
@@ -39,18 +44,45 @@ pub(crate) struct Segment {
     /// Offset at which the records of the segment before end; 0 for the first of the log.
     pub previous_end: u64,
     file: Mutex<Option<Arc<dyn DiskFile>>>,
+    /// The end of the zeros that [`Segment::zero_ahead`] has written.
+    zeroed: AtomicU64,
 }
 
 impl Segment {
     /// A segment without a file.
     pub(crate) fn new(log_id: &[u8; 16], sequence: u64, capacity: u64, previous_end: u64) -> Self {
         let seed = Seed::new(log_id, sequence);
-        Self { sequence, seed, capacity, previous_end, file: Mutex::new(None) }
+        Self {
+            sequence,
+            seed,
+            capacity,
+            previous_end,
+            file: Mutex::new(None),
+            zeroed: AtomicU64::new(0),
+        }
     }
 
     /// Gives the segment its file.
     pub(crate) fn set_file(&self, file: Arc<dyn DiskFile>) {
         *lock(&self.file) = Some(file);
+    }
+
+    /// Writes zeros after `end`, the end of the records, unless the next block has them already.
+    ///
+    /// The first write to a reserved block changes the file's metadata, which doubles the time of its sync. This
+    /// lets many blocks share that cost. The zeros grow with the records, so that quiet logs write few.
+    pub(crate) fn zero_ahead(&self, end: u64) {
+        let from = end.next_multiple_of(BLOCK_BYTES);
+        if from < self.zeroed.load(Ordering::Relaxed) {
+            return;
+        }
+        let Some(file) = self.file() else { return };
+        let to = (from + end.min(MAX_ZEROED_BYTES)).min(self.capacity) / BLOCK_BYTES * BLOCK_BYTES;
+        self.zeroed.store(to, Ordering::Relaxed);
+        // One large write would make Linux cache large folios, which slow down each later sync.
+        let mut blocks = (from..to).step_by(BLOCK_BYTES as usize);
+        // No record depends on these writes. The next sync reports a failed disk.
+        let _ = blocks.try_for_each(|at| file.write_at(&[0; BLOCK_BYTES as usize], at));
     }
 
     /// Closes the file, which is written no more. A process may have fewer open files than a log has segments.

@@ -25,6 +25,9 @@ use crate::shared::Shared;
 use crate::state::{Failure, Op};
 use net_disk::{Disk, DiskFile, is_full};
 
+/// Larger writes would lose more by writing each block twice than they gain from [`Segment::zero_ahead`].
+const SMALL_WRITE_BYTES: usize = 32 << 10;
+
 /// Called once when everything appended before it is durable (or written, if that is all it was told to wait
 /// for), or cannot be.
 pub trait Completion: Send + 'static {
@@ -233,7 +236,7 @@ impl<D> Files<'_, D> {
     /// Carries out the work and takes it off the list as far as it is durable, or written if that suffices.
     fn perform(&mut self, ops: &mut VecDeque<Op>, is_buffered: bool) -> Result<(), Stop> {
         let mut removed = Vec::new();
-        let written = self.write(ops, &mut removed);
+        let written = self.write(ops, &mut removed, is_buffered);
         if is_buffered && removed.is_empty() && written.is_ok() {
             return written;
         }
@@ -250,6 +253,7 @@ impl<D> Files<'_, D> {
         &mut self,
         ops: &mut VecDeque<Op>,
         removed: &mut Vec<Arc<Segment>>,
+        is_buffered: bool,
     ) -> Result<(), Stop> {
         while let Some(op) = ops.front() {
             match op {
@@ -259,6 +263,9 @@ impl<D> Files<'_, D> {
                         .ok_or_else(|| Stop::Failed(io::Error::other("segment not open")))?;
                     file.write_at(bytes, *offset).map_err(Stop::of_write)?;
                     self.dirty = Some(file.clone());
+                    if !is_buffered && bytes.len() <= SMALL_WRITE_BYTES {
+                        segment.zero_ahead(offset + bytes.len() as u64);
+                    }
                 }
                 Op::Open(segment, header) => {
                     // All earlier records are durable before a later segment exists, so that only

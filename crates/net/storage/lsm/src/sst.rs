@@ -342,7 +342,18 @@ impl Sst {
         if !filter::may_hold(filter, hash) {
             return true;
         }
-        let entry = index.lower_bound(key);
+        self.is_cached(index, index.lower_bound(key))
+    }
+
+    /// Whether all rows from `first` to `last` are in one block, which is in memory.
+    pub(crate) fn is_range_resident(&self, first: &[u8], last: &[u8]) -> bool {
+        self.contents.get().is_some_and(|Contents { index, .. }| {
+            let entry = index.lower_bound(first);
+            entry == index.lower_bound(last) && self.is_cached(index, entry)
+        })
+    }
+
+    fn is_cached(&self, index: &Block, entry: usize) -> bool {
         let offset = (entry < index.rows()).then(|| index.value(entry)).flatten();
         let offset = offset.and_then(|value| value.first_chunk::<8>());
         offset.is_none_or(|offset| {

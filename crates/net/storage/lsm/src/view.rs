@@ -78,6 +78,12 @@ impl View {
         })
     }
 
+    /// Whether a walk from `first` to `last` reads nothing from the disk, and one block of each run at most.
+    pub fn is_range_resident(&self, first: &[u8], last: &[u8]) -> bool {
+        let mut files = self.0.iter().flat_map(|run| run.overlapping(first, last));
+        files.all(|file| file.is_range_resident(first, last))
+    }
+
     /// Additions that no merge has taken to a lower level yet. A read looks at each of them.
     pub fn unmerged_runs(&self) -> usize {
         self.0.iter().take_while(|run| run.level == 0).count()

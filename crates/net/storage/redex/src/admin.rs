@@ -54,7 +54,7 @@ fn denied(what: &str, name: &str) -> LogsError {
     LogsError::Denied(format!("cannot {what} {name}: the mesh maintains this log itself"))
 }
 
-fn is_system(name: &str) -> bool {
+pub(crate) fn is_system(name: &str) -> bool {
     [NAMES, ADMIN_LOG, NOTES_LOG].contains(&name)
 }
 

@@ -33,6 +33,7 @@ mod dataset;
 mod error;
 mod gate;
 mod gateway;
+mod grouping;
 mod improve;
 pub mod limits;
 mod listing;

@@ -11,6 +11,10 @@ pub const MAX_LOG_REPLICAS: usize = 16;
 pub const MAX_LOG_EVENT_BYTES: usize = 8 << 20;
 /// Events that are appended together.
 pub const MAX_LOG_BATCH_EVENTS: usize = 65_536;
+/// Bytes up to which concurrent appends of one program share an entry, with one byte more for each event. Trims
+/// drop whole entries.
+pub const MAX_GROUPED_BYTES: usize = 64 << 10;
+const _: () = assert!(MAX_GROUPED_BYTES <= MAX_LOG_BATCH_EVENTS);
 /// Logs that one node holds; each has a task and about 16 KiB of memory beside its newest events.
 pub const MAX_LOGS: usize = 4_096;
 /// Bytes of the newest events that a log keeps in memory.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 
+use crate::admin::is_system;
 use crate::batch::AppendId;
+use crate::grouping::{Grouping, Request};
 use crate::protocol::{Append, Command, Follow, Report, Trim};
 use crate::routing::ToLeader;
 use crate::tail::Tail;
@@ -29,11 +31,12 @@ pub struct Log {
     pub(crate) logs: Logs,
     name: Arc<str>,
     id: Arc<str>,
+    grouping: Arc<Grouping>,
 }
 
 impl Log {
     pub(crate) fn new(logs: Logs, name: String, id: String) -> Self {
-        Self { logs, name: name.into(), id: id.into() }
+        Self { logs, name: name.into(), id: id.into(), grouping: Arc::default() }
     }
 
     /// The name.
@@ -70,10 +73,20 @@ impl Log {
     ///
     /// Other nodes may take over meanwhile: the events are appended once, even if an answer is lost. After
     /// [`LogsError::Timeout`] and [`LogsError::Uncertain`] they may have been appended or not.
+    ///
+    /// Concurrent appends through clones of this value may share an entry, and then fail together.
     pub async fn append_batch(&self, events: Vec<Bytes>) -> Result<Appended, LogsError> {
-        let mut id = AppendId::default();
-        OsRng.fill_bytes(&mut id);
-        self.logs.append(self.to_append(id, events)).await
+        let send = |events| -> Request {
+            let mut id = AppendId::default();
+            OsRng.fill_bytes(&mut id);
+            let (logs, append) = (self.logs.clone(), self.to_append(id, events));
+            Box::pin(async move { logs.append(append).await })
+        };
+        // A system log rejects some events for their contents, which must not fail the events of others.
+        match events.is_empty() || is_system(&self.name) {
+            true => send(events).await,
+            false => self.grouping.append(events, send).await,
+        }
     }
 
     /// Appends events if the log ends at `at`, as [`Log::end`] says it. Otherwise appends nothing: others have

@@ -147,6 +147,7 @@ async fn build(
         started_at,
         runtime,
         differences,
+        transfer_term: 0.into(),
     };
     Ok((Arc::new(consensus), service))
 }

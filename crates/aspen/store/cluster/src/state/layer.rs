@@ -39,6 +39,11 @@ impl Layer {
         self.bytes
     }
 
+    /// Rows of a table, removed rows included.
+    pub(super) fn len(&self, table: TableId) -> usize {
+        self.tables[table as usize].len()
+    }
+
     /// What the layer knows of `key`: a value, that there is none, or nothing.
     pub(super) fn get(&self, table: TableId, key: &[u8]) -> Option<Option<&[u8]>> {
         self.row(table, key).map(Option::as_deref)

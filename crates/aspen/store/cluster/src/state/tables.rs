@@ -268,6 +268,12 @@ impl ReadTables for StoreTables {
             || self.files.is_resident(&file_key(table, key))
     }
 
+    fn is_small(&self, table: TableId) -> bool {
+        let layers = [Some(&self.newest), self.frozen.as_ref()];
+        layers.into_iter().flatten().all(|layer| layer.len(table) <= PASSED_ROWS)
+            && self.files.is_range_resident(&[table as u8], &[table as u8 + 1])
+    }
+
     fn range(
         &self,
         table: TableId,

@@ -348,3 +348,32 @@ fn readers_see_the_state_before_a_batch_that_waits_for_the_disk() {
     });
     assert_eq!(value(&store)[..], [2]);
 }
+
+#[test]
+fn a_table_is_small_unless_a_walk_would_pass_many_rows_even_removed_ones() {
+    let (_, store) = open();
+    let is_small = || {
+        let tables = lock(&store.current).state.tables.clone();
+        // The walk brings the blocks into memory.
+        tables.range(TableId::Expiry, &[], None, Order::Ascending).unwrap().next();
+        tables.is_small(TableId::Expiry)
+    };
+    let change = |rows: u32, is_set: bool| {
+        let tables = &mut lock(&store.current).state.tables;
+        for key in (0..rows).map(u32::to_be_bytes) {
+            let done = if is_set {
+                tables.insert(TableId::Expiry, &key, &[])
+            } else {
+                tables.remove(TableId::Expiry, &key)
+            };
+            done.unwrap();
+        }
+    };
+    for (index, (rows, is_set)) in (1..).zip([(3, true), (5_000, true), (5_000, false)]) {
+        store.apply(&store.decode(vec![entry(index, vec![1])]).unwrap(), 0).unwrap();
+        change(rows, is_set);
+        assert_eq!(is_small(), rows == 3);
+        checkpoint(&store);
+        assert_eq!(is_small(), rows == 3);
+    }
+}

@@ -9,6 +9,7 @@ use aspen_api::{ApiError, KeyValueStore, RequestId, Response, Revision};
 use aspen_cluster::disk::Disk;
 use aspen_cluster::{ClusterNode, Timing};
 use aspen_kv::limits::STAMP_INTERVAL;
+use futures_util::FutureExt;
 
 use crate::client::{answer, cas, get, get_at, keys, metrics, put, put_for, request_id, send};
 use crate::mesh::{TestCluster, addr, until};
@@ -156,6 +157,26 @@ async fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     cluster.start(1).await;
     cluster.settle().await;
     assert_eq!(keys(&cluster.nodes[&1], Consistency::Stale).await, found);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_read_needs_no_other_task_until_the_lease_ends_or_is_given_up() {
+    for is_given_up in [false, true] {
+        let cluster = TestCluster::formed(3).await;
+        let old = &cluster.nodes[&1];
+        put(old, "a", "1").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let at_once = || get_at(old, "a", Consistency::Lease).now_or_never().and_then(Result::ok);
+        assert_eq!(at_once(), Some(Some("1".to_owned())));
+        cluster.mesh.cut(1, 2);
+        cluster.mesh.cut(1, 3);
+        if is_given_up {
+            assert!(old.transfer_leader(None).now_or_never().is_none());
+        } else {
+            until(|| [2, 3].into_iter().find(|n| cluster.nodes[n].is_leader())).await;
+        }
+        assert_eq!(at_once(), None);
+    }
 }
 
 #[tokio::test(start_paused = true)]

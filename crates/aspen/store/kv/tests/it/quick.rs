@@ -24,16 +24,18 @@ fn cost(store: &Store, command: Command, request_id: Option<RequestId>) -> Optio
 }
 
 #[test]
-fn what_may_take_a_row_out_of_a_queue_is_done_apart() {
+fn what_may_take_the_head_out_of_a_queue_is_done_apart() {
     let mut store = Store::default();
     let lease_id = LeaseId(7);
     store.grant(7, 60);
     store.set("plain", "v");
     store.set_ttl("passing", "v", 60_000);
+    store.set_ttl("later", "v", 90_000);
     store.set_leased("leased", "v", 7);
     let delete = |k| write(vec![WriteOperation::Delete { key: key(k) }]);
     let brief = Lifetime::Ttl { ttl_ms: 5 };
     assert_eq!(cost(&store, delete("plain"), None), Some(1));
+    assert_eq!(cost(&store, delete("later"), None), Some(1));
     assert_eq!(cost(&store, put("plain", "w", brief), None), Some(1));
     let request = LeaseGrant { lease_id: None, ttl_seconds: 1 };
     for apart in [

@@ -5,8 +5,10 @@
 
 mod applied;
 mod checkpoint;
+mod lease;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -44,6 +46,8 @@ pub(crate) struct Consensus {
     pub(super) runtime: tokio::runtime::Handle,
     /// The keys that name members whose state differs, as of the last look, and how they differ.
     pub(super) differences: Mutex<BTreeMap<Key, String>>,
+    /// The last term in which this node may have asked another one to lead.
+    pub(super) transfer_term: AtomicU64,
 }
 
 /// Tells of changes of members, leader and term.

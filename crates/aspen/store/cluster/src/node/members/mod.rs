@@ -441,8 +441,7 @@ impl Members {
             |m: &RaftMetrics<Types>| m.current_leader.is_some_and(|leader| leader != own);
         while !self.consensus.metrics(leads_elsewhere) {
             let term = self.consensus.metrics(|metrics| metrics.current_term);
-            let trigger = self.consensus.raft.trigger();
-            trigger.transfer_leader(target).await.map_err(|_| stopped())?;
+            self.consensus.begin_transfer(target).await?;
             let leads_again =
                 |m: &RaftMetrics<Types>| m.state == ServerState::Leader && m.current_term > term;
             self.consensus.wait_for(|m| leads_elsewhere(m) || leads_again(m)).await?;

@@ -86,6 +86,11 @@ impl Reader {
         if !self.consensus.peers.agreed.allows_leases() {
             return Ok(false);
         }
+        if self.consensus.holds_lease() {
+            // A task that only reads must still let others run.
+            tokio::task::coop::consume_budget().await;
+            return Ok(true);
+        }
         match self.consensus.raft.ensure_linearizable(ReadPolicy::LeaseRead).await {
             Ok(_) => Ok(true),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Ok(false),

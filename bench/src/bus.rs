@@ -110,9 +110,7 @@ pub(crate) fn in_memory(plan: &Plan) -> Outcome {
 
 /// The program that `crates/net/events/bus-durable/tests/servers` installed, or that of the path.
 pub(crate) fn nats_server() -> PathBuf {
-    let here = std::env::current_exe().unwrap();
-    let mut near = here.ancestors().map(|folder| folder.join("servers/bin/nats-server"));
-    near.find(|program| program.is_file()).unwrap_or(PathBuf::from("nats-server"))
+    crate::places::peer_program("nats-server")
 }
 
 pub(crate) fn free_port() -> String {

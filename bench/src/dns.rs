@@ -59,7 +59,7 @@ impl Server {
 
     fn dnsmasq() -> Self {
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-        let mut dnsmasq = Command::new("dnsmasq");
+        let mut dnsmasq = Command::new(crate::places::peer_program("dnsmasq"));
         dnsmasq.args([
             "--keep-in-foreground",
             "--conf-file=/dev/null",

@@ -115,7 +115,7 @@ impl Servers {
         let folder = tempfile::tempdir().unwrap();
         let ((cluster, ours), (backend, base)) =
             (start_ours(folder.path()), start_backend(folder.path()));
-        let project = git(Path::new(env!("CARGO_MANIFEST_DIR")), &["rev-parse", "--show-toplevel"]);
+        let project = git(&crate::places::root(), &["rev-parse", "--show-toplevel"]);
         git(folder.path(), &["clone", "--no-local", &project, "work"]);
         let (work, urls) = (folder.path().join("work"), [ours, base]);
         for url in &urls {

@@ -76,10 +76,12 @@ impl Outcome {
             "name": name,
             "ours": self.ours.median(),
             "base": self.base.median(),
+            "base_name": self.base_name,
             "ratio": ratio,
             "unit": self.unit,
             "n": self.n,
             "spread": [low, high],
+            "notes": self.notes,
         });
         println!("{line}");
     }

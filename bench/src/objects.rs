@@ -7,7 +7,7 @@ pub(crate) mod backup;
 pub(crate) mod million;
 
 use std::io::{BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use crate::bus::free_port;
 use crate::measure::{Outcome, Plan, Series};
 use crate::peers::node_program;
+use crate::places::peer_program;
 
 const CLIENTS: usize = 16;
 const TINY: usize = 1 << 10;
@@ -27,11 +28,11 @@ const BUCKET: &str = "bench";
 const SIGNED: Duration = Duration::from_secs(600);
 
 /// An S3 server with an access key.
-struct Server {
-    child: Child,
+pub(crate) struct Server {
+    pub(crate) child: Child,
     bucket: Bucket,
     credentials: Credentials,
-    folder: TempDir,
+    pub(crate) folder: TempDir,
 }
 
 impl Drop for Server {
@@ -67,15 +68,8 @@ fn start_node(folder: &Path) -> (Child, String) {
     (child, format!("http://{}", heard.recv().unwrap()))
 }
 
-/// A peer's program: in the folder `servers` of the build, or on the path.
-fn peer_program(name: &str) -> PathBuf {
-    let here = std::env::current_exe().unwrap();
-    let mut near = here.ancestors().map(|folder| folder.join("servers/bin").join(name));
-    near.find(|program| program.is_file()).unwrap_or(PathBuf::from(name))
-}
-
 impl Server {
-    fn ours() -> Self {
+    pub(crate) fn ours() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (child, url) = start_node(folder.path());
         while !folder.path().join("cluster-ticket.txt").exists() {
@@ -108,7 +102,7 @@ impl Server {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("install SeaweedFS first: `micromamba install -c conda-forge seaweedfs`");
+            .expect("run `bench/prepare seaweedfs` first");
         // Uploads fail while it creates the volumes of a bucket, so it creates them first.
         let grow = format!("http://127.0.0.1:9333/vol/grow?collection={BUCKET}&count=7");
         while ureq::get(&grow).call().is_err() {
@@ -136,7 +130,7 @@ impl Server {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("run `cargo install s3s-fs@0.14.1 --features binary` first");
+            .expect("run `bench/prepare s3s-fs` first");
         while std::net::TcpStream::connect(format!("127.0.0.1:{port}")).is_err() {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -144,7 +138,7 @@ impl Server {
         Self { child, bucket: bucket(&url), credentials: Credentials::new("a", "b"), folder }
     }
 
-    fn make_bucket(&self) {
+    pub(crate) fn make_bucket(&self) {
         let url = self.bucket.create_bucket(&self.credentials).sign(SIGNED);
         ureq::put(url.as_str()).send_empty().unwrap();
     }
@@ -167,7 +161,7 @@ impl Server {
     }
 
     /// MB/s of all clients together, and the number of objects.
-    fn load(&self, bytes: usize, is_put: bool, time: Duration) -> (f64, u64) {
+    pub(crate) fn load(&self, bytes: usize, is_put: bool, time: Duration) -> (f64, u64) {
         let start = Instant::now();
         let client = |number: usize| {
             let (agent, name) = (ureq::Agent::new_with_defaults(), format!("{bytes}/{number}"));

@@ -312,7 +312,7 @@ pub(crate) fn run(_: &Plan) -> Outcome {
         ];
         let (mut ours, mut base) = (Series::default(), Series::default());
         base.push(HEARTBEAT_MS);
-        seen.iter().for_each(|seen| ours.push(seen.longest_silence_ms));
+        ours.push(seen.iter().map(|seen| seen.longest_silence_ms).fold(0.0, f64::max));
         let changes: f64 = seen.iter().map(|seen| seen.changes).sum();
         let notes = vec![
             ("changes of leader".to_owned(), changes, ""),
@@ -323,6 +323,7 @@ pub(crate) fn run(_: &Plan) -> Outcome {
         let outcome = Outcome { ours, base, base_name, unit: "ms", n, notes };
         if changes > 0.0 {
             outcome.print("stalls");
+            eprintln!("the leader changed {changes} times");
             std::process::exit(1);
         }
         outcome

@@ -22,6 +22,11 @@ def eventually(look, seconds=120):
     return found
 
 
+def report(name, unit, ours, base_name="", base=None):
+    """Prints a row of docs/performance.md, as the line that `bench all` reads."""
+    print(json.dumps({"name": name, "unit": unit, "ours": ours, "base_name": base_name, "base": base}), flush=True)
+
+
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]

@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 
 from harness import Cluster, copy_keys, postgres
+from nodes import report
 
 
 def seconds(work):
@@ -33,16 +34,16 @@ def keys():
         def compare(name, count, work):
             assert work(own) == work(peer)
             ours, theirs = (seconds(lambda: work(server)) / count for server in (own, peer))
-            print(f"{name}: {ours * 1e3:.3f} ms, PostgreSQL {theirs * 1e3:.3f} ms: {theirs / ours:.2f} x its rate")
+            report(name, "queries/s", 1 / ours, "PostgreSQL", 1 / theirs)
 
         one = "SELECT value->>'host' FROM kv WHERE key = %s"
-        compare("one key", len(some), lambda server: [server.execute(one, [key]).fetchone() for key in some])
-        compare("a filter over 1,000,000 keys", 1, lambda server: server.execute(search).fetchone())
+        compare("sql-key", len(some), lambda server: [server.execute(one, [key]).fetchone() for key in some])
+        compare("sql-filter", 1, lambda server: server.execute(search).fetchone())
         start = time.perf_counter()
         cluster.cli("index", "create", "owner", "--prefix", "app/", "--field", "owner")
         print(f"an index on them: {time.perf_counter() - start:.1f} s")
         peer.execute("CREATE INDEX ON kv ((value->>'owner')); ANALYZE kv")
-        compare("the same filter by the index", 1, lambda server: server.execute(search).fetchone())
+        compare("sql-index", 1, lambda server: server.execute(search).fetchone())
 
 
 def events():
@@ -57,6 +58,7 @@ def events():
         print(f"an average over 10,000,000 events on {nodes} nodes: {taken:.2f} s")
         print(f"  all traffic meanwhile: {(loopback_bytes() - before) // 5} bytes")
         print(f"  plans and results: {cluster.count_of('bytes_moved', query)} bytes")
+        report("sql-events", "s", taken)
 
 
 keys()

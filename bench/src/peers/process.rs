@@ -15,9 +15,23 @@ pub(crate) struct Usage {
 impl Usage {
     /// Sums over `pids`; a process that ended counts nothing.
     pub(crate) fn of(pids: &[u32]) -> Self {
+        Self::sum(pids.iter().map(|pid| format!("/proc/{pid}/stat")))
+    }
+
+    /// The id, name and usage of each living thread of a process.
+    pub(crate) fn of_threads(pid: u32) -> Vec<(u32, String, Self)> {
+        let thread = |entry: fs::DirEntry| {
+            let id = entry.file_name().to_str()?.parse().ok()?;
+            let name = fs::read_to_string(entry.path().join("comm")).ok()?;
+            Some((id, name.trim().to_owned(), Self::sum([format!("/proc/{pid}/task/{id}/stat")])))
+        };
+        fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().filter_map(thread).collect()
+    }
+
+    fn sum(paths: impl IntoIterator<Item = String>) -> Self {
         let mut usage = Self::default();
-        for pid in pids {
-            let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { continue };
+        for path in paths {
+            let Ok(stat) = fs::read_to_string(path) else { continue };
             // Fields after the command, which is in parentheses: utime is the 12th, stime the 13th,
             // in ticks of 10 ms; rss, in pages, the 22nd.
             let fields: Vec<&str> =

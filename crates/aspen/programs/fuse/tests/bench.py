@@ -4,8 +4,10 @@ import os
 import time
 
 from mounts import ROOT, Cluster, Mount
+from nodes import report
 
 MIB = int(os.environ.get("BENCH_MIB", 1024))
+MB = MIB * 2**20 / 1e6
 REPO = os.environ.get("BENCH_REPO", ROOT)
 
 
@@ -14,10 +16,6 @@ def timed(cluster, script):
     start = time.monotonic()
     cluster.run("bash", "-ec", script)
     return time.monotonic() - start
-
-
-def report(what, ours, peer, theirs):
-    print(f"{what:24} volume {ours:7.2f} s   {peer:8} {theirs:7.2f} s   {theirs / ours:.2f} x", flush=True)
 
 
 def volume(cluster):
@@ -39,9 +37,9 @@ def s3fs(cluster):
 def small_files(cluster):
     cluster.run("git", "clone", "-q", f"file://{REPO}", "source")
     folders = volume(cluster), s3fs(cluster)
-    for what, script in ("git clone", "git clone -q file://$PWD/source {}/clone"), ("cp -a", "cp -a source {}/copy"):
+    for what, script in ("volume-clone", "git clone -q file://$PWD/source {}/clone"), ("volume-copy", "cp -a source {}/copy"):
         ours, theirs = (timed(cluster, script.format(folder)) for folder in folders)
-        report(what, ours, "s3fs", theirs)
+        report(what, "s", ours, "s3fs", theirs)
     cluster.run("diff", "-r", "--no-dereference", "source", volume(cluster) / "copy")
 
 
@@ -49,11 +47,11 @@ def large_file(cluster):
     # Two files, since equal pieces are stored once.
     cluster.run("bash", "-ec", f"for name in one two; do head -c {MIB}M /dev/urandom > $name; done")
     ours = timed(cluster, f"dd if=one of={volume(cluster)}/large bs=1M conv=fsync")
-    report(f"write {MIB} MiB", ours, "blob put", timed(cluster, "aspen-cli --timeout 10m blob put two > hash"))
+    report("volume-write", "MB/s", MB / ours, "blob put", MB / timed(cluster, "aspen-cli --timeout 10m blob put two > hash"))
     # A new mount has nothing in its cache. Both copies are synced to the local disk.
     ours = timed(cluster, f"dd if={volume(cluster)}/large of=one.copy bs=1M conv=fsync")
     theirs = timed(cluster, "aspen-cli --timeout 10m blob get $(cat hash) --out two.copy; sync two.copy")
-    report(f"read {MIB} MiB", ours, "blob get", theirs)
+    report("volume-read", "MB/s", MB / ours, "blob get", MB / theirs)
     cluster.run("cmp", "one", "one.copy")
 
 

@@ -7,7 +7,7 @@ import statistics
 import time
 
 from cluster import Cluster
-from nodes import eventually
+from nodes import eventually, report
 
 PERCENT = int(os.environ.get("BENCH_PERCENT", 100))
 PAGES = """/ /keys /keys?prefix=flat/ /keys?prefix=tree/ /keys/key?key=flat/7 /secrets /files /logs /daemons /jobs /jobs?status=failed
@@ -55,6 +55,10 @@ with Cluster() as cluster:
     door = http.client.HTTPSConnection("127.0.0.1", 7080 + (cluster.leader() + 1) % 3, context=ssl._create_unverified_context())
     login, _ = get(door, "/" + cluster.cli("console").strip().split("/", 3)[3])
     cookie = next(it for it in login.headers.get_all("Set-Cookie") if "session=" in it).split(";")[0]
+    medians = []
     for path in PAGES:
         responses, times = zip(*(get(door, path, cookie) for _ in range(9)))
         print(f"{path:30} HTTP {responses[-1].status}   first {times[0]:7.1f} ms   median {statistics.median(times):7.1f} ms", flush=True)
+        assert all(it.status == 200 for it in responses), f"the page {path[1:]} failed"
+        medians.append(statistics.median(times))
+    report("console-page", "ms", max(medians))

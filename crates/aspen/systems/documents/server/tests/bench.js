@@ -78,18 +78,22 @@ async function measure(name, servers, kind, pause) {
   const at = (share) => times[Math.floor(share * times.length)].toFixed(1);
   console.log(`${name}, ${EDITORS} ${kind.name} editors: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms; ${edits.length} edits, clients ${busy}% busy`);
   await Promise.all(editors.map(({ close }) => close()));
+  return Number(at(0.5));
 }
 
 async function both(name, servers) {
-  await measure(name, servers, light, EDIT_MS);
+  const median = await measure(name, servers, light, EDIT_MS);
   await measure(name, servers, real, 10 * EDIT_MS);
+  return median;
 }
 
 children.server = fork("server.js", [`${folder}/server`]);
 const [port] = await once(children.server, "message");
-await both("automerge-repo's server", [`ws://127.0.0.1:${port}`]);
+const base = await both("automerge-repo's server", [`ws://127.0.0.1:${port}`]);
 children.server.kill();
 await form();
 const shown = await token("doc-write:");
-await both("three nodes", [1, 2, 3].map((n) => address(n, shown)));
+const ours = await both("three nodes", [1, 2, 3].map((n) => address(n, shown)));
+// The line that `bench all` reads has the light editors.
+console.log(JSON.stringify({ name: "document-edit", unit: "ms", ours, base_name: "automerge-repo's server", base }));
 process.exit(0);

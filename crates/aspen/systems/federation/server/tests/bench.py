@@ -9,7 +9,7 @@ import time
 from urllib.request import urlopen
 
 from clusters import Cluster
-from nodes import PROGRAMS, Nodes, free_port
+from nodes import PROGRAMS, Nodes, free_port, report
 
 LAB, KEYS, VALUE = f"federation-{os.getpid()}", 1_000_000, "v" * 64
 # The mirror of etcd writes one key after the other, so its rate in this time gives the time for all keys.
@@ -27,6 +27,7 @@ def delay():
             assert f"config/{number}" in watch.stdout.readline()
             times.append((time.perf_counter() - start) * 1e3)
         print(f"from the start of `kv set` to a watch at the follower: {statistics.median(times):.0f} ms, p99 {sorted(times)[-3]:.0f} ms")
+        report("federation-delay", "ms", statistics.median(times))
 
 
 def first_copy():
@@ -70,4 +71,5 @@ with subprocess.Popen([PROGRAMS / "net-lab", "--name", LAB, "--loss", "0"], stdi
     delay()
     ours, theirs = first_copy(), first_copy_of_etcd()
     print(f"a first copy of {KEYS:,} keys: {ours:.1f} s; etcd would need {theirs:.0f} s: {theirs / ours:.0f} x")
+    report("federation-copy", "keys/s", KEYS / ours, "etcdctl make-mirror", KEYS / theirs)
     lab.communicate()

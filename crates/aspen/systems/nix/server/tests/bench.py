@@ -7,7 +7,7 @@ import sys
 import time
 
 from cluster import Cache, Cluster, Machine
-from nodes import eventually, free_port
+from nodes import eventually, free_port, report
 
 PATHS, ROUNDS = int(sys.argv[1]), 5
 
@@ -57,3 +57,5 @@ with Cluster(3) as it:
     for name, own in times.items():
         median = statistics.median(own)
         print(f"substitution from {name}: {median:.2f} s, {statistics.median(times['nginx']) / median:.2f} x")
+    ours, theirs = (PATHS / statistics.median(times[name]) for name in ("a follower", "nginx"))
+    report("nix-substitute", "paths/s", ours, "nginx", theirs)

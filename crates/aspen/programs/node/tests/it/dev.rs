@@ -120,12 +120,10 @@ fn the_command_line_finds_the_cluster_and_ctrl_c_leaves_nothing() {
     assert_eq!(cli(&["kv", "get", "greeting"]).text(), "hello");
     let status = cli(&["--json", "cluster", "status"]).json();
     assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["is_voter"] == true));
-    let pages = dev.text.lines().filter_map(|line| Some(line.split_once(": http://")?.1));
-    let pages: Vec<_> = pages.map(|page| page.trim_end_matches('/')).collect();
-    assert_eq!(pages.len(), 2, "{}", dev.text);
-    for page in pages {
-        assert!(http::ask(page, "/healthz").contains("200 OK"), "{page}");
-    }
+    let link = dev.text.lines().find_map(|line| line.strip_prefix("Open the console: http://"));
+    let (addr, path) = link.unwrap().split_once('/').unwrap();
+    let login = http::ask(addr, &format!("/{path}"));
+    assert!(login.contains("session="), "{login}");
     dev.says("node 2");
     let folder = dev.folder.path().to_owned();
     assert_eq!(dev.end("INT"), (0, String::new()));

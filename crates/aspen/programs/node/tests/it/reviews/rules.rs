@@ -126,7 +126,7 @@ fn the_diff_hides_nothing_from_a_pager_and_names_its_commit() {
     alice.open(&head, "one");
     let shown = alice.run_with(&["patch", "show", "1", "--diff"], b"");
     assert!(shown.text().contains(r"+evil\u{8}"), "{}", shown.text());
-    for part in [&format!("approve 1 --commit {head} --base main"), "binary is binary"] {
+    for part in [&format!("approve 1 --commit {head} --base 'main'"), "binary is binary"] {
         assert!(shown.stderr.contains(part), "{}", shown.stderr);
     }
     assert!(alice.cli(&["patch", "show", "1", "--diff", "--raw"]).contains("+evil\x08"));

@@ -9,6 +9,7 @@
 )]
 
 mod apply;
+mod backlog;
 mod bigstore;
 mod bus;
 mod calls;
@@ -354,6 +355,11 @@ const MEASUREMENTS: &[Measurement] = &[
         name: "job-latency",
         about: "from the submit of a job to its start in Python; ms, beside Celery with Redis",
         run: jobs::latency,
+    },
+    Measurement {
+        name: "job-failover",
+        about: "leader killed to next started job; ms, with 100,000 waiting jobs beside 100",
+        run: backlog::failover,
     },
     Measurement {
         name: "job-sandbox",

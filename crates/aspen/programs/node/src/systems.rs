@@ -1,6 +1,7 @@
 //! The systems of a node. Each is a crate with its settings and a function that makes a part of the node.
 
 mod forge;
+mod jobs;
 #[cfg(test)]
 mod reserved_keys;
 #[cfg(test)]
@@ -36,7 +37,7 @@ systems! {
     aspen_proxy::part,
     aspen_roster::part,
     aspen_plugins::part,
-    aspen_jobs::part,
+    jobs::part,
     aspen_schedules::part,
     aspen_hooks_server::part,
     forge::part,

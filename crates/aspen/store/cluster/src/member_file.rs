@@ -1,7 +1,7 @@
 //! The file `member` of a data folder: whose folder it is, and what ties its parts together.
 //!
 //! ```text
-//! magic "ASPENMBR" · version u32 = 3 · record · CRC-32 of everything before it
+//! magic "ASPENMBR" · version u32 = 4 · record · CRC-32 of everything before it
 //! ```
 //!
 //! Invariant: the file is replaced as a whole, and is durable once [`MemberFile::write`] returns.
@@ -187,7 +187,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520300000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 0a"
+            "415350454e4d42520400000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 0a"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

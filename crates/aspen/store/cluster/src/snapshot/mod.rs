@@ -6,7 +6,7 @@
 //! the whole file against its hash before anything of its own state changes.
 //!
 //! ```text
-//! file   magic "ASPENSNP" · version u32 = 3 · chunks, each length u32 and bytes
+//! file   magic "ASPENSNP" · version u32 = 4 · chunks, each length u32 and bytes
 //! ```
 //!
 //! Chunks have the format of [`aspen_kv::snapshot`]; integers are little-endian.

@@ -61,7 +61,7 @@ impl Node {
         let memory = Arc::new(MemoryStore::new());
         let store = aspen_kv::Store(memory.clone());
         let site = aspen_part::testing::site(store, tempfile::tempdir().unwrap()).await.unwrap();
-        let jobs = aspen_jobs::part(&site, jobs).unwrap();
+        let jobs = aspen_jobs::part(&site, jobs, aspen_worker::store_blob).unwrap();
         let (webhooks, retry_time) = (
             Webhooks::new(
                 vec![Allowed::Loopback],

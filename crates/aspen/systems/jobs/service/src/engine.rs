@@ -8,24 +8,25 @@
 //! written since the job table was loaded; an answer leaves only once the job table is known to be current;
 //! after any failure the job table is loaded again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::kv::{BatchRead, Compare, CompareTarget, Consistency, Relation, Transact};
+use aspen_api::kv::{Compare, CompareTarget, Relation, Transact};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
 use aspen_part::Site;
-use aspen_table::{Only, RowKey, Scan};
-use bytes::Bytes;
+use aspen_table::Only;
 use net_disk::DiskUsage;
 use net_types::{Backoff, lock};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::indexes::HEADS;
 use crate::job_table::JobTable;
 use crate::limits::{MAX_WAITING_JOB_REQUESTS, with_reserves};
+use crate::loader::{Loader, superseded};
 use crate::metrics::Snapshot;
-use crate::rows::{self, Draft, HEAD, OPEN, STORED, TYPES};
+use crate::rows::{self, HEAD};
 use crate::workers::Workers;
 use crate::{Shares, Team};
 
@@ -178,22 +179,6 @@ struct Term<'s> {
     were_requests_left_out: bool,
 }
 
-fn superseded() -> ApiError {
-    ApiError::new(ErrorCode::ServiceUnavailable, "another leader has changed the jobs")
-}
-
-/// Visits the rows of a scan, with one page in memory.
-async fn each_row<K: RowKey, V>(
-    store: &impl KeyValueStore,
-    mut scan: Scan<K, V>,
-    mut visit: impl FnMut(aspen_table::Row<K, V>),
-) -> Result<(), ApiError> {
-    while let Some(page) = scan.next_page(store).await? {
-        page.rows.into_iter().for_each(&mut visit);
-    }
-    Ok(())
-}
-
 impl<'s> Term<'s> {
     async fn load(site: &'s Site, commands: mpsc::Receiver<Command>) -> Result<Self, ApiError> {
         let (store, mut job_table) = (&site.store, JobTable::default());
@@ -201,16 +186,7 @@ impl<'s> Term<'s> {
         let head = found.item.as_ref().map_or(Revision(0), |item| item.mod_revision);
         if let Some(item) = found.item {
             job_table.last_number = HEAD.row(&HEAD.key(&Only)?, item)?.value;
-            let at = found.revision;
-            each_row(store, TYPES.scan().at(at), |row| job_table.load_type(row.key, row.value))
-                .await?;
-            each_row(store, STORED.scan().at(at), |row| job_table.load_stored(row.value)).await?;
-            each_row(store, OPEN.scan().at(at), |mut row| {
-                // A copy, so that the job does not keep the memory of the whole page.
-                row.value.log_tail = Bytes::copy_from_slice(&row.value.log_tail);
-                job_table.load(row.value, row.bytes);
-            })
-            .await?;
+            Loader { store, head }.take_over(&mut job_table).await?;
         }
         // The old cluster, or an earlier restore, may have given the next numbers to other jobs.
         job_table.last_number = job_table.last_number.max(site.era().await?.0);
@@ -254,9 +230,15 @@ impl<'s> Term<'s> {
                 self.job_table.limit_storage(storage, of_disk);
             }
             self.apply(&settled);
+            let mut is_parked = self.job_table.park_surplus();
             let stored = self.store().await;
             self.workers.replies.drain(..).for_each(|reply| reply(stored.clone()));
             stored?;
+            // Before further requests, so that no flood of submits fills the memory.
+            while !is_parked {
+                is_parked = self.job_table.park_surplus();
+                self.store().await?;
+            }
         }
     }
 
@@ -265,7 +247,7 @@ impl<'s> Term<'s> {
         let (last_ms, timer_ms) = (self.job_table.now_ms, self.job_table.next_timer_ms());
         let now_ms = self.site.member.wall().0;
         let is_busy = !self.queued.is_empty()
-            || self.job_table.unsettled().next().is_some()
+            || self.job_table.wants_rows()
             || self.workers.has_work(&self.job_table);
         if is_busy || now_ms > last_ms.saturating_add(STALL_MS) {
             // The store may answer at once, and the node has other tasks.
@@ -294,20 +276,13 @@ impl<'s> Term<'s> {
             keys.extend_from_slice(&command.reads);
             self.queued.push_back(command);
         }
-        let settled: Vec<u64> = self.job_table.unsettled().take(SETTLED).collect();
-        keys.extend(settled.iter().flat_map(|number| rows::finished(*number)));
-        let mut found = BTreeMap::new();
-        if !keys.is_empty() {
-            let read =
-                BatchRead { keys: keys.clone(), consistency: Consistency::Stale, revision: None };
-            let read = self.site.store.batch_read(read).await?;
-            if read.revision < self.head {
-                return Err(superseded());
-            }
-            let rows = keys.into_iter().zip(read.items);
-            found.extend(rows.filter_map(|(key, item)| Some((key, item?.value))));
-        }
-        self.job_table.draft = Draft::new(found);
+        let (loader, job_table) =
+            (Loader { store: &self.site.store, head: self.head }, &mut self.job_table);
+        keys.iter().filter_map(|key| HEADS.parse(key)).for_each(|line| job_table.want_line(&line));
+        loader.refill(job_table, self.site.member.wall().0).await?;
+        let settled: Vec<u64> = job_table.unsettled().take(SETTLED).collect();
+        keys.extend(settled.iter().flat_map(|number| rows::places(*number)));
+        job_table.draft.set_read(loader.values(&keys).await?);
         Ok(settled)
     }
 

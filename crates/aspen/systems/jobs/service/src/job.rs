@@ -208,7 +208,8 @@ record! {
         pub error: Option<String> [MAX_JOB_TEXT_BYTES],
         /// Whether it still runs although a user has cancelled it.
         pub is_cancelling: bool,
-        /// Bytes that its attempts have logged.
+        /// Bytes that its attempts have logged. While it runs, only a [`JobLog`](crate::requests::JobLog)
+        /// counts the newest ones.
         pub log_bytes: u64,
     }
 }

@@ -3,13 +3,17 @@
 //! A job changes by [`JobTable::take_out`] and [`JobTable::save`]. The first removes it from all indexes; the
 //! second writes its row into the [`Draft`] and enters it where it belongs now. So no index can be forgotten.
 //!
+//! Only running jobs and the head of each backlog are in memory: see `parking.rs` and `backlog.rs`.
+//!
 //! Invariants: all but the ends of leases can be rebuilt from the rows; a job is *ready* exactly if it is
 //! pending and no job with its order key runs or is older. Its type's [`Queue`] decides when it may start.
 
 mod attempts;
+mod backlog;
 mod control;
 mod hooks;
 mod log;
+mod parking;
 mod queue;
 mod room;
 mod storage;
@@ -24,12 +28,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use aspen_table::Hex;
 
 pub(crate) use attempts::AssignedJob;
-pub(crate) use queue::Times;
+pub(crate) use backlog::{Entry, IndexRead};
+pub(crate) use log::{LiveLog, LogBlob, Upload};
+pub(crate) use queue::{Times, lane_of};
 pub use storage::stored_bytes;
 
 use self::queue::Queue;
 use self::room::Quotas;
 use self::types::Cooldown;
+use crate::indexes::{END, Index, LOADED};
 use crate::requests::TypeCounts;
 use crate::rows::{self, Draft, Row};
 use crate::{Job, JobStatus, JobType, Priority, Team};
@@ -49,7 +56,7 @@ struct Open {
 /// The order in which ready jobs start.
 type Rank = (Reverse<Priority>, u64);
 
-/// All unfinished jobs, in the leader's memory.
+/// The loaded jobs, and the sums of all jobs.
 #[derive(Default)]
 pub(crate) struct JobTable {
     /// The rows of the transaction that is being put together.
@@ -61,6 +68,8 @@ pub(crate) struct JobTable {
     /// Workers with an attempt that they are to stop, until they are told.
     pub(crate) alerted: BTreeSet<u64>,
     open: BTreeMap<u64, Box<Open>>,
+    backlog: backlog::Backlog,
+    live: log::LiveLogs,
     room: Quotas,
     spares: hooks::Spares,
     queues: BTreeMap<JobType, Queue>,
@@ -111,7 +120,7 @@ fn rank(job: &Job) -> Rank {
 
 /// Whether a job fails if it loses another worker. A worker gets one suspect at a time, so that a job that
 /// kills workers takes no other job with it.
-fn is_suspect(row: &Row) -> bool {
+pub(crate) fn is_suspect(row: &Row) -> bool {
     row.job.crashes > 0 && row.job.crashes.saturating_add(1) >= row.max_crashes
 }
 
@@ -150,17 +159,26 @@ impl JobTable {
     /// When the next timer is due.
     pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         let cooldown = self.cooldowns.first_key_value().map(|(cooldown, _)| cooldown.ends_ms);
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(cooldown).min()
+        self.timers
+            .first()
+            .map(|(at, _)| *at)
+            .into_iter()
+            .chain(cooldown)
+            .chain(self.next_parked_ms())
+            .min()
     }
 
     /// Whether a job of this type can start.
     pub(crate) fn has_ready(&self, job_type: &JobType) -> bool {
-        self.queues.get(job_type).is_some_and(|queue| queue.next(true).is_some())
+        self.queues
+            .get(job_type)
+            .is_some_and(|queue| queue.next(true, |rank| self.is_ahead(rank)).is_some())
     }
 
     /// The job of a type that a worker gets next.
     pub(crate) fn next_for(&self, worker: u64, job_type: &JobType) -> Option<Rank> {
-        self.queues.get(job_type)?.next(seconds(&self.held_suspects, worker).next().is_none())
+        let may_be_suspect = seconds(&self.held_suspects, worker).next().is_none();
+        self.queues.get(job_type)?.next(may_be_suspect, |rank| self.is_ahead(rank))
     }
 
     /// How many jobs a worker runs.
@@ -174,8 +192,14 @@ impl JobTable {
             job_type: job_type.clone(),
             counts: queue.counts.to_vec(),
             rules: queue.rules(),
-            pending_since_ms: queue.pending.first().map(|(due_ms, _)| *due_ms),
+            pending_since_ms: self.pending_since_ms(job_type, queue),
         })
+    }
+
+    fn pending_since_ms(&self, job_type: &JobType, queue: &Queue) -> Option<u64> {
+        let parked = self.backlog.heads.get(&Index::Age { job_type: job_type.clone() });
+        let parked = parked.map(|head| head.position()).filter(|first| *first < END);
+        queue.pending.first().copied().into_iter().chain(parked).min().map(|(due_ms, _)| due_ms)
     }
 
     /// How long the jobs of each type took, in the order of [`JobTable::counts`].
@@ -200,8 +224,12 @@ impl JobTable {
         let (job_type, key) = (job.id.job_type.clone(), open.row.order_key().map(Cow::into_owned));
         self.mark_first(&job_type, key.as_deref(), false);
         self.index(&open, true);
-        let finished = open.row.awaited.iter().filter(|awaited| !self.open.contains_key(awaited));
-        self.unsettled.extend(finished);
+        for awaited in &open.row.awaited {
+            if !self.is_open(*awaited) {
+                self.unsettled.insert(*awaited);
+            }
+        }
+        self.backlog.changed.insert(job.id.number);
         self.open.insert(job.id.number, open);
         self.mark_first(&job_type, key.as_deref(), true);
     }
@@ -220,6 +248,8 @@ impl JobTable {
             return job;
         }
         self.draft.delete(&rows::OPEN, &Hex(number), open.bytes as u64);
+        self.draft.delete(&LOADED, &Hex(number), 0);
+        self.wake_successors(&open.row);
         self.count_kept(&job, true);
         self.count_finished(&open.row, true);
         if seconds(&self.dependents, number).next().is_some() {
@@ -238,13 +268,13 @@ impl JobTable {
         let queue = self.queue_of(&job.id.job_type, team);
         queue.count(&open.row, is_in);
         if let Some(key) = open.row.order_key() {
-            let line = queue.lines.entry(key.to_string()).or_default();
+            let line = queue.line(&key);
             toggle(&mut line.jobs, number, is_in);
             if lease.is_some() {
                 line.is_running = is_in;
             }
-            if line.jobs.is_empty() {
-                queue.lines.remove(&*key);
+            if line.jobs.is_empty() || !line.is_exact {
+                self.backlog.unchecked.extend(Index::line(&open.row));
             }
         } else if job.status == JobStatus::Pending {
             queue.set_ready(&open.row, is_in);
@@ -265,7 +295,8 @@ impl JobTable {
     fn mark_first(&mut self, job_type: &JobType, key: Option<&str>, is_ready: bool) {
         let (Some(key), Some(queue)) = (key, self.queues.get_mut(job_type)) else { return };
         let line = queue.lines.get(key).filter(|line| !line.is_running);
-        let first = line.and_then(|line| self.open.get(line.jobs.first()?));
+        let first = line.and_then(|line| line.jobs.first().filter(|job| **job <= line.parked_from));
+        let first = first.and_then(|number| self.open.get(number));
         if let Some(first) = first.filter(|first| first.row.job.status == JobStatus::Pending) {
             queue.set_ready(&first.row, is_ready);
         }

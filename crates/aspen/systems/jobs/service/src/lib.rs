@@ -2,8 +2,8 @@
 //!
 //! Users submit jobs ([`requests`]); workers take them, keep them with heartbeats and finish them ([`work`]).
 //! `aspen-worker` does both for programs. A job is a row of the store (`rows.rs`). The leader keeps the
-//! unfinished jobs in memory (`job_table.rs`), where one task applies all waiting requests and stores the
-//! result in one transaction (`engine.rs`).
+//! running jobs and the next ones in memory (`job_table.rs`), where one task applies all waiting requests and
+//! stores the result in one transaction (`engine.rs`). It finds the other jobs by indexes (`indexes.rs`).
 //!
 //! Invariants: a job is stored before its submit is answered; it has one attempt at a time, and only the worker
 //! of that attempt can finish it. So a job completes once. It may *run* twice, if a worker that counts as lost
@@ -11,10 +11,13 @@
 
 mod engine;
 mod id;
+mod indexes;
 mod job;
 mod job_table;
 pub mod limits;
+mod loader;
 mod metrics;
+mod output;
 mod reads;
 pub mod requests;
 mod rights;
@@ -39,6 +42,7 @@ pub use job::{
     IfFailed, Job, JobOptions, JobStatus, NewJob, Policy, Priority, Progress, Start, shortened,
 };
 pub use job_table::stored_bytes;
+pub use output::{EndHold, StoreBlob};
 pub use rights::check_order_key;
 pub use rows::{finished_job, finished_jobs, type_key};
 pub use rules::{Limit, Rate, Rules};
@@ -75,8 +79,12 @@ impl Default for Settings {
 }
 
 /// Jobs as a part of a node.
-pub fn part(site: &Site, settings: Settings) -> Result<Part, InvalidSetting> {
-    let service = Arc::new(JobService::new(site.clone()));
+pub fn part(
+    site: &Site,
+    settings: Settings,
+    store_blob: StoreBlob,
+) -> Result<Part, InvalidSetting> {
+    let service = Arc::new(JobService::new(site.clone(), store_blob));
     let storage = (settings.job_storage_mib as usize) << 20;
     site.room.ask_for(storage as u64);
     let part = Part { services: vec![service.clone()], ..Part::default() }.tables(rows::TABLES);

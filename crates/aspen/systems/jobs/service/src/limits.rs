@@ -6,12 +6,14 @@
 
 use core::time::Duration;
 
-use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_VALUE_BYTES};
+use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_SERVICE_KEY_BYTES, MAX_VALUE_BYTES};
 use net_types::limits::MAX_COMMAND_BYTES;
 
-/// Unfinished jobs of a cluster. The leader has them in memory, about 600 bytes each, and reads them all when
-/// it begins to lead.
+/// Unfinished jobs of a cluster. Each has about three rows beside its values.
 pub const MAX_OPEN_JOBS: usize = 500_000;
+/// Ready jobs of one type and team that the leader keeps in memory, about 600 bytes each. Jobs with one limit
+/// key count as one, and a quarter as many of them stay. A type also keeps so many jobs of each other status.
+pub const JOB_HEAD_JOBS: usize = 128;
 /// Unfinished jobs of one type, so that one backlog leaves room for the other types.
 pub const MAX_OPEN_JOBS_OF_TYPE: u64 = 250_000;
 /// Bytes of the rows of unfinished jobs, without their data, above which no job is submitted.
@@ -40,6 +42,8 @@ pub const MAX_JOB_NAME_BYTES: usize = 80;
 pub const MAX_JOB_TAGS: usize = 8;
 /// Bytes of an idempotency key, of an order key and of a limit key.
 pub const MAX_JOB_KEY_BYTES: usize = 256;
+/// Bytes of such a key together with its team.
+pub const MAX_SCOPED_JOB_KEY_BYTES: usize = MAX_JOB_KEY_BYTES + MAX_TEAM_BYTES + 16;
 /// Bytes of a job's data, its file and its result in the store. `aspen-worker` stores larger ones as blobs.
 pub const MAX_JOB_VALUE_BYTES: usize = MAX_VALUE_BYTES;
 /// Bytes of an error, of a message about progress, and of the reason for a cancellation.
@@ -52,12 +56,19 @@ pub const MAX_JOB_REQUEST_BYTES: usize = 4 << 20;
 pub const MAX_JOB_DEPENDENCIES: usize = 100;
 /// Retries of one hook's deliveries that run at the same time. The hook's other calls are free for new events.
 pub const MAX_RUNNING_HOOK_RETRIES: u32 = 4;
-/// Unfinished jobs, or their keys, that one transaction looks at before no further request is added; about 2
-/// ms.
+/// Keys that one transaction looks at before no further request is added, about 2 ms; and rows that a request
+/// to cancel many jobs looks at.
 pub const MAX_SEARCHED_OPEN_JOBS: usize = 10_000;
 /// Jobs that a rate allows each second. Below a microsecond, the time between two starts cannot be counted.
 pub const MAX_JOBS_PER_SECOND: u64 = 1_000_000;
-/// Bytes of one row of a job's log. The last, unfinished page is written again with each report.
+/// Bytes of a running job's output at which the leader stores its full pages in a blob.
+pub const MAX_LIVE_JOB_LOG_BYTES: usize = 64 << 10;
+/// Time after which the next report stores them even if they are fewer.
+pub const MAX_LIVE_JOB_LOG_TIME: Duration = Duration::from_secs(10);
+/// Bytes of output that all teams have in the leader's memory. Output above a share is stored at once.
+pub const MAX_LIVE_JOB_LOGS_BYTES: usize = 64 << 20;
+/// Bytes of one page of a job's log. A full page has a row of about 100 bytes, which names its blob. The last,
+/// unfinished page is written into the job's row when an attempt ends.
 pub const JOB_LOG_PAGE_BYTES: usize = 8 << 10;
 /// Pages of a job's log that are kept, the newest ones: 4 MiB.
 pub const MAX_JOB_LOG_PAGES: u64 = 512;
@@ -84,10 +95,12 @@ pub const MAX_JOB_WAIT: Duration = Duration::from_secs(20);
 /// Requests that wait for the leader's next transaction. Their bytes count against the limits of the node's
 /// server.
 pub const MAX_WAITING_JOB_REQUESTS: usize = 16_384;
-/// Rows of one transaction before no further request is added. One request changes at most 521.
+/// Rows of one transaction before no further request is added. One request changes at most 570.
 pub const MAX_JOB_TURN_ROWS: usize = 400;
 /// Bytes of these rows before no further request is added.
 pub const MAX_JOB_TURN_BYTES: usize = 2 << 20;
+/// Rows of one transaction before no further job leaves the leader's memory.
+pub const MAX_JOB_PARKING_ROWS: usize = MAX_BATCH_OPERATIONS - 2 * MAX_JOB_DEPENDENCIES - 16;
 /// Bytes that one transaction deletes before no further request is added. One request deletes at most 10 MiB.
 pub const MAX_JOB_TURN_FREED_BYTES: u64 = 16 << 20;
 
@@ -98,5 +111,7 @@ pub const fn with_reserves(limit: usize) -> usize {
 
 const _: () = assert!(2 * MAX_JOB_TEXT_BYTES + 2 * MIN_JOB_LOG_BYTES + 512 < JOB_RESERVE_BYTES);
 const _: () = assert!(2 * MAX_JOB_VALUE_BYTES < MAX_JOB_REQUEST_BYTES);
-const _: () = assert!(MAX_JOB_TURN_ROWS + MAX_JOB_LOG_PAGES as usize + 16 <= MAX_BATCH_OPERATIONS);
+const _: () = assert!(MAX_JOB_TURN_ROWS + MAX_JOB_LOG_PAGES as usize + 64 <= MAX_BATCH_OPERATIONS);
 const _: () = assert!(MAX_JOB_TURN_BYTES + MAX_JOB_REQUEST_BYTES + (1 << 20) < MAX_COMMAND_BYTES);
+const _: () =
+    assert!(2 * (MAX_JOB_NAME_BYTES + MAX_SCOPED_JOB_KEY_BYTES) + 64 < MAX_SERVICE_KEY_BYTES);

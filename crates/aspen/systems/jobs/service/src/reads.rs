@@ -10,11 +10,11 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::limits::{
-    JOB_LOG_PAGE_BYTES, MAX_JOB_LOG_PART_BYTES, MAX_JOB_WAIT, MAX_LISTED_JOBS, MAX_SEARCHED_JOBS,
+    MAX_JOB_TURN_ROWS, MAX_JOB_WAIT, MAX_LISTED_JOBS, MAX_SEARCHED_JOBS, MAX_SEARCHED_OPEN_JOBS,
 };
-use crate::requests::{GetJob, JobDetails, JobLog, JobPage, ListJobs, ReadJobLog, Until};
+use crate::requests::{CancelJobs, Cancelled, GetJob, JobDetails, JobPage, ListJobs, Until};
 use crate::rights::check_owner;
-use crate::rows::{self, DATA, LOGS, OPEN, RESULTS, Row, STAGES};
+use crate::rows::{self, DATA, OPEN, RESULTS, Row, STAGES};
 use crate::{Job, JobId, Team};
 
 pub(crate) fn not_found(id: &JobId) -> ApiError {
@@ -33,7 +33,7 @@ pub(crate) struct Found {
     /// The revision of its last change.
     changed: Revision,
     /// The revision that was read.
-    revision: Revision,
+    pub(crate) revision: Revision,
 }
 
 /// Reads jobs, at most 250. `NOT_FOUND` unless all exist, and `FORBIDDEN` unless `team` may see all.
@@ -42,8 +42,7 @@ pub(crate) async fn find_all(
     team: &Team,
     ids: &[&JobId],
 ) -> Result<Vec<Found>, ApiError> {
-    let keys_of = |id: &&JobId| STAGES.map(|status| rows::key(rows::jobs(status), &Hex(id.number)));
-    let keys: Vec<Key> = ids.iter().flat_map(keys_of).collect();
+    let keys: Vec<Key> = ids.iter().flat_map(|id| rows::places(id.number)).collect();
     let read =
         BatchRead { keys: keys.clone(), consistency: Consistency::Linearizable, revision: None };
     let read = store.batch_read(read).await?;
@@ -77,12 +76,21 @@ pub(crate) async fn find(
         if wait_ms == 0 || found.row.job.status.is_final() || is_enough(&found) {
             return Ok(found);
         }
-        let key = OPEN.key(&Hex(id.number))?;
-        let next = ReadChanges::since(&key, Revision(found.revision.0 + 1));
-        match store.changes(ReadChanges { wait_ms, limit: Some(1), ..next }).await {
-            Err(error) if error.code != ErrorCode::Compacted => return Err(error),
-            Ok(_) | Err(_) => {}
-        }
+        next_change(store, &found, wait_ms).await?;
+    }
+}
+
+/// Waits until an unfinished job may have changed, or until `wait_ms` have passed.
+pub(crate) async fn next_change(
+    store: &impl KeyValueStore,
+    found: &Found,
+    wait_ms: u64,
+) -> Result<(), ApiError> {
+    let key = OPEN.key(&Hex(found.row.job.id.number))?;
+    let next = ReadChanges::since(&key, Revision(found.revision.0 + 1));
+    match store.changes(ReadChanges { wait_ms, limit: Some(1), ..next }).await {
+        Err(error) if error.code != ErrorCode::Compacted => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -125,30 +133,6 @@ pub(crate) async fn get(
     })
 }
 
-pub(crate) async fn log(
-    store: &impl KeyValueStore,
-    team: &Team,
-    read: ReadJobLog,
-    now_ms: impl Fn() -> u64,
-) -> Result<JobLog, ApiError> {
-    const PAGE: u64 = JOB_LOG_PAGE_BYTES as u64;
-    let has_news = |found: &Found| found.row.job.log_bytes > read.from;
-    let Found { row, revision, .. } = find(store, team, &read.id, read.wait_ms, has_news).await?;
-    let kept = row.log_pages();
-    let from = read.from.clamp(row.log_from, row.job.log_bytes);
-    // One page less than fits leaves room for the last, unfinished one.
-    let end = kept.end.min(from / PAGE + MAX_JOB_LOG_PART_BYTES as u64 / PAGE - 1);
-    let keys = (from / PAGE..end)
-        .map(|page| rows::key(&LOGS, &(Hex(read.id.number), Hex(page))))
-        .collect();
-    let pages = values(store, keys, Some(revision)).await?.into_iter().flatten();
-    let pages: Vec<Bytes> = pages.chain((end == kept.end).then_some(row.log_tail)).collect();
-    let bytes = Bytes::from(pages.concat());
-    let first = row.log_from.max(from / PAGE * PAGE);
-    let bytes = bytes.slice(bytes.len().min((from - first) as usize)..);
-    Ok(JobLog { from, bytes, job: row.job.at(now_ms()) })
-}
-
 /// Merges the newest rows of each table. The page ends where a table may have rows that were not read.
 pub(crate) async fn list(
     store: &impl KeyValueStore,
@@ -188,4 +172,42 @@ pub(crate) async fn list(
         before = jobs.last().map(|job| job.id.number);
     }
     Ok(JobPage { jobs, before })
+}
+
+impl CancelJobs {
+    /// Whether it names a job that the caller may cancel.
+    pub(crate) fn selects(&self, caller: &Caller, row: &Row, now_ms: u64) -> bool {
+        let job = &row.job;
+        !job.is_cancelling
+            && self.job_type.as_ref().is_none_or(|job_type| job.id.job_type == *job_type)
+            && self.tag.as_ref().is_none_or(|tag| job.options.tags.contains(tag))
+            && caller.may(Role::Write, Scope::Jobs, job.id.job_type.as_str())
+            && Team::of(caller).may_use(&job.id.job_type, &row.team)
+            && job.clone().at(now_ms).status == self.status
+    }
+}
+
+/// The numbers of the jobs that one request cancels, the newest first, and its answer if it cancels them all.
+pub(crate) async fn to_cancel(
+    store: &impl KeyValueStore,
+    caller: &Caller,
+    cancel: &CancelJobs,
+    now_ms: u64,
+) -> Result<(Vec<u64>, Cancelled), ApiError> {
+    // A cancellation changes at least three rows.
+    const PAGE: usize = MAX_JOB_TURN_ROWS / 3;
+    let mut scan = OPEN.scan().descending().continuing(cancel.before.map(Hex).as_ref()).limit(PAGE);
+    let (mut numbers, mut before, mut next) = (Vec::new(), cancel.before, None);
+    for _ in 0..MAX_SEARCHED_OPEN_JOBS / PAGE {
+        let Some(page) = scan.next_page(store).await? else { break };
+        before = before.or(page.rows.first().map(|newest| newest.key.0.saturating_add(1)));
+        next = page.next.map(|Hex(number)| number);
+        let selected = page.values().filter(|row| cancel.selects(caller, row, now_ms));
+        numbers.extend(selected.map(|row| row.job.id.number));
+        if numbers.len() >= PAGE && !cancel.is_dry_run {
+            break;
+        }
+    }
+    let count = numbers.len() as u64;
+    Ok((numbers, Cancelled { count, before: before.unwrap_or(0), next }))
 }

@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{Change, Lifetime, WriteOperation};
-use aspen_api::{ApiError, Key, KeyRange, Prefix, RequestId, Scope, record};
+use aspen_api::{ApiError, Key, KeyRange, Prefix, RequestId, Scope, choice, record};
 use aspen_table::requests::{Cell, ColumnType};
 use aspen_table::{AnyTable, Column, Hex, Only, RowKey, Table};
 use bytes::Bytes;
+use net_blobs::BlobHash;
 
+use crate::indexes::{ENTRIES, HEADS, LOADED, PARKED, Parking};
 use crate::limits::{
-    JOB_LOG_PAGE_BYTES, MAX_JOB_DEPENDENCIES, MAX_JOB_TURN_BYTES, MAX_JOB_TURN_FREED_BYTES,
-    MAX_JOB_TURN_ROWS, MAX_SEARCHED_OPEN_JOBS,
+    JOB_LOG_PAGE_BYTES, MAX_JOB_DEPENDENCIES, MAX_JOB_PARKING_ROWS, MAX_JOB_TURN_BYTES,
+    MAX_JOB_TURN_FREED_BYTES, MAX_JOB_TURN_ROWS, MAX_SEARCHED_OPEN_JOBS,
 };
 use crate::rights::scoped;
 use crate::{Job, JobStatus, JobType, Policy, Rules, Team};
@@ -31,7 +33,15 @@ pub(crate) const DATA: Values = Table::raw("job_data", "_sys:job/data/{}");
 pub(crate) const FILES: Values = Table::raw("job_files", "_sys:job/file/{}");
 pub(crate) const RESULTS: Values = Table::raw("job_results", "_sys:job/result/{}");
 /// The full pages of logs, by job and page. The last page is in the job's [`Row`].
-pub(crate) const LOGS: Table<(Hex, Hex), Bytes> = Table::raw("job_logs", "_sys:job/log/{}/{}");
+pub(crate) const LOGS: Table<(Hex, Hex), LogPage> =
+    table::<(Hex, Hex), LogPage>("job_logs", "_sys:job/log/{}/{}")
+        .blobs(LOG_BLOBS, |page| match page {
+            LogPage::InBlob { blob, .. } => vec![blob.0],
+            LogPage::Inline { .. } => Vec::new(),
+        })
+        .known_as("job log");
+/// The name that keeps the blobs of logs.
+pub(crate) const LOG_BLOBS: &str = "job-logs";
 /// The numbers of jobs, by [`idempotency`].
 pub(crate) const KEYS: Table<(JobType, String), u64> = table("job_keys", "_sys:job/key/{} {}");
 /// Each type that has a job or a rule.
@@ -53,7 +63,7 @@ pub(crate) const ANSWERS: Table<String, Bytes> = Table::raw("job_answers", "_sys
 
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &HEAD, &OPEN, &COMPLETED, &FAILED, &CANCELLED, &DATA, &FILES, &RESULTS, &LOGS, &KEYS, &TYPES,
-    &STORED, &ANSWERS,
+    &STORED, &ANSWERS, &LOADED, &ENTRIES, &HEADS, &PARKED,
 ];
 
 /// Jobs by their numbers.
@@ -86,13 +96,23 @@ const fn job_table(name: &'static str, pattern: &'static str) -> Jobs {
 
 /// A table whose writes cannot fail. Requests are checked when they arrive, since one write that fails would
 /// fail all requests of its turn.
-const fn table<K, V: Wire>(name: &'static str, pattern: &'static str) -> Table<K, V> {
+pub(crate) const fn table<K, V: Wire>(name: &'static str, pattern: &'static str) -> Table<K, V> {
     let decode = |bytes| V::from_newer(bytes).map_err(|error| error.to_string());
     Table::with_codec(name, pattern, |value| Ok(value.to_bytes()), decode)
 }
 
 /// Time for which the answer to a request is kept, in case the request is repeated.
 pub(crate) const KEEP_ANSWER_MS: u64 = 15 * 60_000;
+
+choice! {
+    /// A full page of a log.
+    pub enum LogPage {
+        /// A range of a blob.
+        InBlob { blob: BlobHash, start: u64, end: u64, } = 0,
+        /// The bytes, if no blob could be stored.
+        Inline { bytes: Bytes [JOB_LOG_PAGE_BYTES], } = 1,
+    }
+}
 
 record! {
     /// The attempt that runs.
@@ -147,6 +167,8 @@ record! {
         pub reserved_blob_bytes: u64,
         /// The first byte of its log that is kept. The page with this byte begins with it.
         pub log_from: u64,
+        /// Where it was parked last.
+        pub parking: Parking,
     }
 
     /// What the finished jobs of a team take.
@@ -219,9 +241,9 @@ pub(crate) fn jobs(status: JobStatus) -> &'static Jobs {
 pub(crate) const STAGES: [JobStatus; 4] =
     [JobStatus::Pending, JobStatus::Completed, JobStatus::Failed, JobStatus::Cancelled];
 
-/// Where a job is if it is finished.
-pub(crate) fn finished(number: u64) -> [Key; 3] {
-    JobStatus::FINAL.map(|status| key(jobs(status), &Hex(number)))
+/// The keys where a job can be.
+pub(crate) fn places(number: u64) -> [Key; 4] {
+    STAGES.map(|status| key(jobs(status), &Hex(number)))
 }
 
 /// An idempotency key in [`KEYS`]. In a shared type, it begins with the team.
@@ -270,9 +292,14 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Begins with the rows that were found.
-    pub(crate) fn new(read: BTreeMap<Key, Bytes>) -> Self {
-        Self { read, ..Self::default() }
+    /// Takes the rows that were found in the store.
+    pub(crate) fn set_read(&mut self, read: BTreeMap<Key, Bytes>) {
+        self.read = read;
+    }
+
+    /// Whether a row was found or written, even if it is damaged.
+    pub(crate) fn has<K: RowKey, V>(&self, table: &Table<K, V>, row: &K) -> bool {
+        self.value(&key(table, row)).is_some()
     }
 
     fn value(&self, key: &Key) -> Option<&Bytes> {
@@ -294,7 +321,7 @@ impl Draft {
 
     /// How a job whose keys were read has finished. The key tells it, even if the row is damaged.
     pub(crate) fn final_status(&self, number: u64) -> Option<JobStatus> {
-        let exists = |status: &JobStatus| self.value(&key(jobs(*status), &Hex(number))).is_some();
+        let exists = |status: &JobStatus| self.has(jobs(*status), &Hex(number));
         JobStatus::FINAL.into_iter().find(exists)
     }
 
@@ -342,6 +369,21 @@ impl Draft {
             && self.new_bytes < MAX_JOB_TURN_BYTES
             && self.freed_bytes < MAX_JOB_TURN_FREED_BYTES
             && self.visits < MAX_SEARCHED_OPEN_JOBS
+    }
+
+    /// Leaves all further requests to the next transaction.
+    pub(crate) fn close(&mut self) {
+        self.visit(MAX_SEARCHED_OPEN_JOBS);
+    }
+
+    /// Whether it has room to load a further job. Half of its rows are left for requests.
+    pub(crate) fn has_room_to_load(&self) -> bool {
+        self.changed.len() < MAX_JOB_TURN_ROWS / 2
+    }
+
+    /// Whether it has room to park a further job, after its requests.
+    pub(crate) fn has_room_to_park(&self) -> bool {
+        self.changed.len() < MAX_JOB_PARKING_ROWS && self.new_bytes < 2 * MAX_JOB_TURN_BYTES
     }
 
     pub(crate) fn into_operations(self) -> Vec<WriteOperation> {

@@ -1,7 +1,7 @@
 //! The service: which request means what.
 
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use aspen_api::cluster::{Done, HealthReason};
 use aspen_api::codec::Wire;
@@ -25,17 +25,20 @@ use crate::requests::{
     JobPage, JobStats, ListJobs, ReadJobLog, RemoveJob, RetryJob, SetJobRules, SubmitJobs,
     Submitted,
 };
-use crate::rows::{self, ANSWERS, DATA, FILES, KEYS};
+use crate::rows::{self, ANSWERS, DATA, FILES, KEYS, OPEN};
 use crate::work::{
-    Assignment, Assignments, FinishJob, KeepJobs, Receipt, ReportJob, ReserveJobBytes, Stops,
-    TakeJobs, WorkerSpec,
+    Assignment, Assignments, FinishJob, KeepJobs, Receipt, ReportJob, Reported, ReserveJobBytes,
+    Stops, TakeJobs, WorkerSpec,
 };
-use crate::{Job, JobId, JobType, NewJob, Rules, Team, invalid, reads, rights};
+use crate::{Job, JobId, JobType, NewJob, Rules, StoreBlob, Team, indexes, invalid, reads, rights};
 
 /// Jobs over the store of a node.
 pub(crate) struct JobService {
     pub(crate) site: Site,
     pub(crate) engine: Arc<Engine>,
+    pub(crate) store_blob: StoreBlob,
+    /// When storing the blob of a log last took too long.
+    pub(crate) slow_upload: Mutex<Option<tokio::time::Instant>>,
 }
 
 type ApiResult<T> = Result<T, ApiError>;
@@ -86,7 +89,7 @@ fn check(worker: &WorkerSpec) -> ApiResult<()> {
 }
 
 /// A client repeats a read only after an error that says so.
-fn repeatable(error: ApiError) -> ApiError {
+pub(crate) fn repeatable(error: ApiError) -> ApiError {
     match error.code == ErrorCode::Timeout {
         true => ApiError::new(ErrorCode::ServiceUnavailable, error.message),
         false => error,
@@ -94,8 +97,8 @@ fn repeatable(error: ApiError) -> ApiError {
 }
 
 impl JobService {
-    pub(crate) fn new(site: Site) -> Self {
-        Self { site, engine: Arc::default() }
+    pub(crate) fn new(site: Site, store_blob: StoreBlob) -> Self {
+        Self { site, store_blob, engine: Arc::default(), slow_upload: Mutex::default() }
     }
 
     /// Applies a change once, however often the caller repeats its request.
@@ -126,8 +129,7 @@ impl JobService {
         self.engine.ask(team, reads, apply).await
     }
 
-    /// Checks all that needs no job table. Returns the team of the jobs, and the rows of their idempotency
-    /// keys.
+    /// Checks all that needs no job table. Returns the team of the jobs, and the rows that they need.
     async fn validate(&self, caller: &Caller, jobs: &[NewJob]) -> ApiResult<(Team, Vec<Key>)> {
         let bytes: usize = jobs.iter().map(|job| job.data.len() + job.file.len()).sum();
         let awaited: Vec<&JobId> = jobs.iter().flat_map(|job| &job.after).collect();
@@ -151,7 +153,9 @@ impl JobService {
             let key = rows::idempotency(&job.job_type, &team, job.idempotency_key.as_ref()?);
             Some(rows::key(&KEYS, &key))
         });
-        let keys = keys.collect();
+        let lines = jobs.iter().filter_map(|job| indexes::busy_key(&team, job));
+        let awaited = awaited.iter().map(|id| rows::key(&OPEN, &Hex(id.number)));
+        let keys = keys.chain(lines).chain(awaited).collect();
         Ok((team, keys))
     }
 
@@ -189,11 +193,11 @@ impl JobService {
     }
 
     async fn log(self: Arc<Self>, caller: Caller, read: ReadJobLog) -> ApiResult<JobLog> {
-        reads::log(&self.site.store, &Team::of(&caller), read, || self.site.member.wall().0).await
+        self.read_output(Team::of(&caller), read).await
     }
 
     async fn cancel(self: Arc<Self>, caller: Caller, cancel: CancelJob) -> ApiResult<Job> {
-        let reads = rows::finished(cancel.id.number).into();
+        let reads = rows::places(cancel.id.number).into();
         let apply = move |job_table: &mut JobTable, team: &Team| {
             job_table.ensure_owner(team, &cancel.id)?;
             job_table.cancel(&cancel.id, cancel.reason)
@@ -209,13 +213,17 @@ impl JobService {
         if cancel.status.is_final() {
             return Err(invalid("only unfinished jobs can be cancelled; choose another status"));
         }
-        // Counting can be repeated, so it needs no stored answer.
-        let caller =
-            Caller { request_id: caller.request_id.filter(|_| !cancel.is_dry_run), ..caller };
+        let now_ms = self.site.member.wall().0;
+        let found = reads::to_cancel(&self.site.store, &caller, &cancel, now_ms).await?;
+        if cancel.is_dry_run {
+            return Ok(found.1);
+        }
+        let reads = found.0.iter().map(|number| rows::key(&OPEN, &Hex(*number))).collect();
         let own = caller.clone();
-        let apply =
-            move |job_table: &mut JobTable, _: &Team| Ok(job_table.cancel_many(&own, &cancel));
-        self.once((&caller, Team::of(&caller)), Effect::FreesRoom, Vec::new(), apply).await
+        let apply = move |job_table: &mut JobTable, _: &Team| {
+            Ok(job_table.cancel_many(&own, &cancel, found))
+        };
+        self.once((&caller, Team::of(&caller)), Effect::FreesRoom, reads, apply).await
     }
 
     async fn set_rules(self: Arc<Self>, caller: Caller, set: SetJobRules) -> ApiResult<Rules> {
@@ -228,7 +236,7 @@ impl JobService {
     async fn retry(self: Arc<Self>, caller: Caller, RetryJob { id }: RetryJob) -> ApiResult<Job> {
         let team = Team::of(&caller);
         let after = reads::find(&self.site.store, &team, &id, 0, |_| true).await?.row.job.after;
-        let reads = after.iter().chain([&id]).flat_map(|id| rows::finished(id.number)).collect();
+        let reads = after.iter().chain([&id]).flat_map(|id| rows::places(id.number)).collect();
         self.once((&caller, team), Effect::UsesRoom, reads, move |job_table, team| {
             job_table.retry(team, &id)
         })
@@ -240,7 +248,7 @@ impl JobService {
         caller: Caller,
         RemoveJob { id }: RemoveJob,
     ) -> ApiResult<Done> {
-        let reads = rows::finished(id.number).into();
+        let reads = rows::places(id.number).into();
         let apply = move |job_table: &mut JobTable, team: &Team| {
             job_table.ensure_owner(team, &id)?;
             job_table.remove(&id, u64::MAX).map(|()| Done {})
@@ -328,12 +336,9 @@ impl JobService {
         Ok(Stops { stops: self.wait((&caller, id), wait_ms, answer).await.map_err(repeatable)? })
     }
 
-    async fn report(self: Arc<Self>, caller: Caller, report: ReportJob) -> ApiResult<Receipt> {
+    async fn report(self: Arc<Self>, caller: Caller, report: ReportJob) -> ApiResult<Reported> {
         self.site.member.check_disk_space()?;
-        let team = Team::of(&caller);
-        let is_accepted =
-            self.engine.ask(team, Vec::new(), |job_table, _| job_table.report(report)).await?;
-        Ok(Receipt { is_accepted })
+        self.take_output(Team::of(&caller), report).await
     }
 
     async fn reserve(

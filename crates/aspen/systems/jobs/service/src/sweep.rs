@@ -62,7 +62,7 @@ async fn trim(service: &JobService) -> Result<(), ApiError> {
         ids.sort_unstable_by_key(|id| id.number);
         end = ids.get(PAGE).map_or(end, |id| end.min(id.number));
         for id in ids.into_iter().filter(|id| id.number < end) {
-            let (team, reads) = (team.clone(), rows::finished(id.number).into());
+            let (team, reads) = (team.clone(), rows::places(id.number).into());
             engine.send(admins(), reads, move |job_table, _| job_table.trim(&team, &id))?;
         }
         let finish = move |job_table: &mut crate::job_table::JobTable, _: &mut _| {
@@ -96,7 +96,7 @@ async fn sweep(
             // It fails if a user has retried or removed the job meanwhile.
             service.engine.send(
                 Team::Administrators {},
-                rows::finished(job.id.number).into(),
+                rows::places(job.id.number).into(),
                 move |job_table, _| {
                     let _ = job_table.remove(&job.id, old_ms);
                 },

@@ -140,7 +140,13 @@ record! {
         pub stops: Vec<Stop> [MAX_WORKER_SLOTS],
     }
 
-    /// The answer to [`ReportJob`], [`ReserveJobBytes`] and [`FinishJob`].
+    /// The answer to [`ReportJob`].
+    pub struct Reported {
+        /// Bytes of the attempt's log that are on disk. Absent if the attempt was over without this worker.
+        pub stored_bytes: Option<u64>,
+    }
+
+    /// The answer to [`ReserveJobBytes`] and [`FinishJob`].
     pub struct Receipt {
         /// False if the attempt was over without this worker. The request has changed nothing then.
         pub is_accepted: bool,
@@ -199,6 +205,9 @@ request! {
     waits: |keep| keep.wait_ms;
 
     /// Appends to the log of a job, and says how far it has come.
+    ///
+    /// The leader may keep the end of the log in memory. So each report begins at the `stored_bytes` of the
+    /// last answer, and a worker repeats it every few seconds, in case the leader has changed.
     pub struct ReportJob {
         /// The id of the worker.
         pub worker: u64,
@@ -210,9 +219,11 @@ request! {
         pub log: Bytes [MAX_JOB_LOG_PART_BYTES],
         /// Its progress, if that has changed.
         pub progress: Option<Progress>,
+        /// Whether the attempt logs nothing more. The leader then stores all of the log.
+        pub is_last: bool,
     }
     number: family::JOB, 18;
-    reply: Receipt;
+    reply: Reported;
     kind: |_| Kind::Write;
     needs: |report| needs([&report.attempt.id.job_type]);
 

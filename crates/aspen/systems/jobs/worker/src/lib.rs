@@ -28,6 +28,6 @@ mod task;
 mod worker;
 
 pub use jobs::{submit, wait};
-pub use link::{Link, persist};
+pub use link::{Link, persist, store_blob};
 pub use task::{Interruption, Task};
 pub use worker::{Worker, WorkerOptions};

@@ -1,12 +1,16 @@
 //! How a worker reaches the jobs of a cluster.
 
+use std::io::Cursor;
 use std::time::Duration;
 
+use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode, Request, StoreFuture};
 use aspen_blobs::{BlobsError, Hold, RowBlobs, large};
 use aspen_client::Client;
+use aspen_jobs::{EndHold, Team};
 use aspen_part::Site;
 use bytes::Bytes;
+use net_blobs::{BlobHash, KeepOptions};
 use net_types::Backoff;
 
 use crate::limits::MAX_NODE_JOB_VALUE_BYTES;
@@ -68,6 +72,21 @@ impl Link for Site {
         }
         Ok(large::loaded_from(&self.blobs, held).await.map_err(BlobsError::from)?)
     }
+}
+
+/// How the job service of a node stores the output of jobs: see [`aspen_jobs::StoreBlob`].
+pub fn store_blob(
+    site: &Site,
+    team: &Team,
+    bytes: Vec<u8>,
+    options: KeepOptions,
+) -> BoxFuture<'static, Result<(BlobHash, EndHold), ApiError>> {
+    let blobs = RowBlobs::of_site(site).for_team(team.name());
+    Box::pin(async move {
+        let (stored, hold) = blobs.put(Cursor::new(bytes), &options).await?;
+        let end_hold: EndHold = Box::pin(hold.end());
+        Ok((stored.hash, end_hold))
+    })
 }
 
 /// Repeats a request, which must be harmless to repeat, until it has an answer or an error that lasts.

@@ -22,9 +22,11 @@ use crate::{Link, persist};
 
 /// Time between two reports of a log that grows slowly.
 const REPORT_PAUSE: Duration = Duration::from_millis(200);
+/// Time after which output that is not stored yet is sent again. A new leader does not have it.
+const REPEAT_PAUSE: Duration = Duration::from_secs(3);
 /// Time for which a job waits for room in its log. After that its output is dropped, so that an outage of the
 /// cluster stops no job.
-const ROOM_TIME: Duration = Duration::from_secs(2);
+const ROOM_TIME: Duration = Duration::from_secs(5);
 
 /// Time after which a blob that no member seems to have is looked for once more.
 const SECOND_LOOK: Duration = Duration::from_secs(5);
@@ -42,7 +44,7 @@ pub enum Interruption {
     Shutdown,
 }
 
-/// What the cluster does not have yet.
+/// What the cluster has not stored yet.
 #[derive(Default)]
 struct Unsent {
     log: Vec<u8>,
@@ -186,7 +188,7 @@ impl Task {
         self.shared.has_news.notify_one();
     }
 
-    /// Waits until the log has room for 512 KiB, unless the cluster takes nothing for two seconds.
+    /// Waits until the log has room for 512 KiB, unless the cluster takes nothing for five seconds.
     pub async fn log_room(&self) {
         loop {
             let sent = self.shared.has_room.notified();
@@ -323,7 +325,7 @@ struct Reporter<L> {
     shared: Arc<Shared>,
     /// The team of the job.
     team: Team,
-    /// Bytes of the log that the cluster has.
+    /// Bytes of the log that the cluster has stored.
     offset: u64,
 }
 
@@ -386,8 +388,14 @@ impl<L: Link> Reporter<L> {
         let report = async {
             while !*is_over.borrow() {
                 let news = async {
-                    shared.has_news.notified().await;
-                    self.report().await;
+                    let is_stored = lock(&shared.unsent).log.is_empty();
+                    match is_stored {
+                        true => shared.has_news.notified().await,
+                        false => drop(
+                            tokio::time::timeout(REPEAT_PAUSE, shared.has_news.notified()).await,
+                        ),
+                    }
+                    self.report(false).await;
                     tokio::time::sleep(REPORT_PAUSE).await;
                 };
                 tokio::select! {
@@ -395,7 +403,7 @@ impl<L: Link> Reporter<L> {
                     _ = is_over.changed() => {}
                 }
             }
-            self.report().await;
+            self.report(true).await;
         };
         let ((ending, interruption), ()) = tokio::join!(run, report);
         let (outcome, reply) = match ending {
@@ -405,8 +413,8 @@ impl<L: Link> Reporter<L> {
         (judged(outcome, interruption, timeout_ms), reply)
     }
 
-    /// Sends what the cluster does not have. Nothing is lost or doubled if the caller stops waiting.
-    async fn report(&mut self) {
+    /// Sends what the cluster has not stored. Nothing is lost or doubled if the caller stops waiting.
+    async fn report(&mut self, is_over: bool) {
         loop {
             let (log, progress) = lock(&self.shared.unsent).next_part();
             if log.is_empty() && progress.is_none() {
@@ -415,8 +423,9 @@ impl<L: Link> Reporter<L> {
             let (worker, attempt, offset) =
                 (self.shared.worker, self.shared.attempt.clone(), self.offset);
             let (sent, sent_progress) = (log.len(), progress.clone());
+            let is_last = is_over && sent < MAX_JOB_LOG_PART_BYTES;
             let (report, is_full) =
-                (ReportJob { worker, attempt, offset, log, progress }, Notify::new());
+                (ReportJob { worker, attempt, offset, log, progress, is_last }, Notify::new());
             let tell = |error: ApiError| {
                 if error.code == ErrorCode::DiskFull {
                     is_full.notify_one();
@@ -427,19 +436,19 @@ impl<L: Link> Reporter<L> {
                 // The outcome must not wait for room for the log: finishing jobs frees room.
                 () = is_full.notified() => return,
             };
-            match answer {
-                Ok(receipt) if receipt.is_accepted => {}
-                Ok(_) => return self.shared.interrupt(Interruption::Replaced),
+            let stored = match answer.map(|reported| reported.stored_bytes) {
+                Ok(Some(stored)) => stored.saturating_sub(offset).min(sent as u64),
+                Ok(None) => return self.shared.interrupt(Interruption::Replaced),
                 Err(error) => return tracing::warn!(%error, "cannot send the log of a job"),
-            }
-            self.offset += sent as u64;
+            };
+            self.offset += stored;
             let mut unsent = lock(&self.shared.unsent);
-            unsent.log.drain(..sent);
+            unsent.log.drain(..stored as usize);
             unsent.progress.take_if(|progress| Some(&*progress) == sent_progress.as_ref());
             unsent.is_stuck = false;
             self.shared.has_room.notify_waiters();
             // A log that grows slowly waits for the next report.
-            if sent < MAX_JOB_LOG_PART_BYTES && lock(&self.shared.ending).is_some() {
+            if sent < MAX_JOB_LOG_PART_BYTES && !is_over {
                 return;
             }
         }

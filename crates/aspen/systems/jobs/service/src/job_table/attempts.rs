@@ -5,8 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use aspen_api::codec::Wire;
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::ApiError;
 
 use super::control::CANCEL_MS;
 use super::queue::Queue;
@@ -15,10 +14,9 @@ use super::{JobTable, Open, seconds};
 use crate::limits::{MAX_JOB_REQUEST_BYTES, MAX_JOB_WAIT, MAX_JOBS_PER_REQUEST};
 use crate::rows::{Lease, RESULTS, Row};
 use crate::work::{
-    Attempt, FinishJob, KeepJobs, Offer, Outcome, ReportJob, ReserveJobBytes, Stop, StopReason,
-    WorkerSpec,
+    Attempt, FinishJob, KeepJobs, Offer, Outcome, ReserveJobBytes, Stop, StopReason, WorkerSpec,
 };
-use crate::{Job, JobStatus, Policy, Priority, Progress, Team, shortened};
+use crate::{Job, JobStatus, Policy, Priority, Team, shortened};
 
 /// Time after a timeout in which the worker ends the attempt itself. The leader ends it afterwards.
 const TIMEOUT_GRACE_MS: u64 = 15_000;
@@ -70,6 +68,7 @@ impl JobTable {
             let Some((number, policy)) = self.choose(worker) else { break };
             self.log_heading(number, worker);
             let Some(mut open) = self.take_out(number) else { break };
+            let is_last = self.has_emptied_head(&open.row);
             self.begin(&mut open, worker, round, policy);
             bytes += (open.row.data_bytes + open.row.file_bytes) as usize;
             taken.extend(AssignedJob::of(&open.row));
@@ -77,6 +76,11 @@ impl JobTable {
             let lane = super::queue::lane_of(&open.row).map(String::from);
             let job = self.save(open);
             self.note_start(&job, team, lane.as_deref());
+            if is_last {
+                // The next turn loads more. Until then, a job with a lower priority would go first.
+                self.draft.close();
+                break;
+            }
         }
         taken
     }
@@ -108,11 +112,7 @@ impl JobTable {
         let Some(row) = row.filter(|row| row.job.log_bytes > 0) else { return };
         let attempt = row.job.attempts.saturating_add(1);
         let heading = format!("\n--- attempt {attempt} on {} ---\n", worker.name);
-        let room = self.log_room(row, heading.len());
-        let Some(mut open) = self.take_out(number) else { return };
-        self.append(&mut open.row, heading.as_bytes(), room);
-        open.bytes = open.row.to_bytes().len();
-        self.enter(open);
+        self.append_unsaved(number, heading.as_bytes());
     }
 
     fn begin(&mut self, open: &mut Open, worker: &WorkerSpec, round: u64, policy: Policy) {
@@ -143,7 +143,7 @@ impl JobTable {
     }
 
     /// The job of an attempt, if the attempt runs at this worker.
-    fn held_by(&self, worker: u64, attempt: &Attempt) -> Option<&Row> {
+    pub(super) fn held_by(&self, worker: u64, attempt: &Attempt) -> Option<&Row> {
         self.unfinished(&attempt.id).filter(|row| {
             row.job.attempts == attempt.number
                 && row.lease.as_ref().is_some_and(|lease| lease.worker == worker)
@@ -224,26 +224,6 @@ impl JobTable {
         attempts.iter().filter_map(stop).collect()
     }
 
-    /// See [`ReportJob`]. Returns whether the attempt runs.
-    pub(crate) fn report(&mut self, report: ReportJob) -> Result<bool, ApiError> {
-        let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(false) };
-        let logged = row.job.log_bytes - row.lease.as_ref().map_or(0, |lease| lease.log_start);
-        let Some(known) = logged.checked_sub(report.offset) else {
-            let text = format!("the attempt has logged {logged} bytes, not {}", report.offset);
-            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
-        };
-        let new = report.log.get(known as usize..).unwrap_or_default();
-        let room = self.log_room(row, new.len());
-        let Some(mut open) = self.take_out(report.attempt.id.number) else { return Ok(false) };
-        self.append(&mut open.row, new, room);
-        if let Some(progress) = report.progress {
-            open.row.job.progress =
-                Some(Progress { percent: progress.percent.min(100), ..progress });
-        }
-        self.save(open);
-        Ok(true)
-    }
-
     /// See [`ReserveJobBytes`]. Returns whether the attempt runs.
     pub(crate) fn reserve(&mut self, reserve: &ReserveJobBytes) -> Result<bool, ApiError> {
         let Some(row) = self.held_by(reserve.worker, &reserve.attempt) else { return Ok(false) };
@@ -267,6 +247,7 @@ impl JobTable {
         {
             outcome = Outcome::without_result(&error);
         }
+        self.close_log(attempt.id.number);
         let Some(mut open) = self.take_out(attempt.id.number) else { return false };
         open.row.finished_attempt = attempt.number;
         self.end(open, outcome);
@@ -337,8 +318,9 @@ impl JobTable {
         while let Some(&(at, number)) = self.timers.first()
             && at <= self.now_ms
             && self.draft.has_room()
-            && let Some(mut open) = self.take_out(number)
         {
+            self.close_log(number);
+            let Some(mut open) = self.take_out(number) else { break };
             match open.row.lease.clone() {
                 Some(lease) => self.expire(open, &lease),
                 None => {

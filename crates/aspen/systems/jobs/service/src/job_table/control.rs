@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, Role, Scope};
+use aspen_api::{ApiError, ErrorCode};
 use aspen_table::Hex;
 use bytes::Bytes;
 
 use super::storage::{blob_bytes, new_bytes};
 use super::{JobTable, Open, seconds};
+use crate::indexes::{Index, Parking};
 use crate::limits::JOB_LOG_PAGE_BYTES;
 use crate::reads::not_found;
 use crate::requests::{Admission, Admitted, CancelJobs, Cancelled};
 use crate::rights::{check_owner, scoped};
-use crate::rows::{self, DATA, FILES, KEYS, LOGS, RESULTS, Row, Values};
+use crate::rows::{self, DATA, FILES, KEYS, LOGS, OPEN, RESULTS, Row, Values};
 use crate::{IfFailed, Job, JobId, JobStatus, JobType, NewJob, Start, Team, shortened};
 
 /// Time for a worker to stop a cancelled job. The job is cancelled afterwards in any case.
@@ -81,9 +82,14 @@ impl JobTable {
         let key = job.options.order_key.as_ref().filter(|_| job.should_skip_if_busy);
         let line =
             key.and_then(|key| self.queues.get(job_type)?.lines.get(&*scoped(job_type, team, key)));
-        Ok(line
-            .and_then(|line| line.jobs.first())
-            .map(|first| admitted(Admission::Skipped, *first)))
+        let Some(line) = line else { return Ok(None) };
+        match line.oldest_known() {
+            None if !line.is_exact => {
+                let text = "the jobs with this order key have just changed; try again";
+                Err(ApiError::new(ErrorCode::ServiceUnavailable, text))
+            }
+            oldest => Ok(oldest.map(|oldest| admitted(Admission::Skipped, oldest))),
+        }
     }
 
     fn create(&mut self, team: &Team, new: NewJob) -> Admitted {
@@ -136,7 +142,9 @@ impl JobTable {
             delayed_ms,
             team: team.clone(),
             max_crashes: 0,
+            parking: Parking::Ready,
         };
+        self.list_as_loaded(id.number);
         self.queue(Box::new(Open::new(row)));
         Admitted { id, admission: Admission::Created }
     }
@@ -181,21 +189,22 @@ impl JobTable {
         self.save(open)
     }
 
-    /// An unfinished job.
+    /// A loaded job.
     pub(super) fn unfinished(&self, id: &JobId) -> Option<&Row> {
         self.open.get(&id.number).map(|open| &open.row).filter(|row| row.job.id == *id)
     }
 
-    /// A job whose finished rows were read.
+    /// A job whose rows were read.
     fn find(&self, id: &JobId) -> Result<Row, ApiError> {
         let row = match self.unfinished(id) {
             Some(row) => Some(row.clone()),
+            None if self.is_open(id.number) => self.draft.get(&OPEN, &Hex(id.number))?,
             None => self.draft.finished(id.number)?,
         };
         row.filter(|row| row.job.id == *id).ok_or_else(|| not_found(id))
     }
 
-    /// Fails unless a team may change a job. The finished rows of the job were read.
+    /// Fails unless a team may change a job. The rows of the job were read.
     pub(crate) fn ensure_owner(&self, team: &Team, id: &JobId) -> Result<(), ApiError> {
         check_owner(team, &self.find(id)?)
     }
@@ -206,6 +215,7 @@ impl JobTable {
         if job.status == JobStatus::Cancelled || job.is_cancelling {
             return Ok(job);
         }
+        self.fetch(id.number)?;
         let too_late = || conflict(&job, "only an unfinished job can be cancelled");
         let mut open = self.take_out(id.number).ok_or_else(too_late)?;
         open.row.job.error = Some(reason.unwrap_or_else(|| "cancelled by a user".to_owned()));
@@ -221,50 +231,50 @@ impl JobTable {
 
     /// See [`CancelJobs`]. The newest job goes first, so that no job starts or fails because an older one is
     /// cancelled.
-    pub(crate) fn cancel_many(&mut self, caller: &Caller, cancel: &CancelJobs) -> Cancelled {
-        let team = Team::of(caller);
-        let is_selected = |Row { job, team: owner, .. }: &Row| {
-            job.status == cancel.status
-                && !job.is_cancelling
-                && cancel.job_type.as_ref().is_none_or(|job_type| job.id.job_type == *job_type)
-                && cancel.tag.as_ref().is_none_or(|tag| job.options.tags.contains(tag))
-                && caller.may(Role::Write, Scope::Jobs, job.id.job_type.as_str())
-                && team.may_use(&job.id.job_type, owner)
-        };
-        let before = cancel.before.unwrap_or(self.last_number + 1);
-        let (mut count, mut next) = (0, before);
-        while let Some((number, open)) = self.open.range(..next).next_back() {
-            let selected = is_selected(&open.row).then(|| open.row.job.id.clone());
-            next = *number;
-            if let Some(id) = selected {
-                count +=
-                    u64::from(cancel.is_dry_run || self.cancel(&id, cancel.reason.clone()).is_ok());
+    ///
+    /// A search has `found` the jobs with these numbers, and their rows were read.
+    pub(crate) fn cancel_many(
+        &mut self,
+        caller: &Caller,
+        cancel: &CancelJobs,
+        (numbers, found): (Vec<u64>, Cancelled),
+    ) -> Cancelled {
+        let mut count = 0;
+        for number in numbers {
+            if let Ok(Some(row)) = self.draft.get(&OPEN, &Hex(number))
+                && cancel.selects(caller, &row, self.now_ms)
+            {
+                count += u64::from(self.cancel(&row.job.id, cancel.reason.clone()).is_ok());
             }
-            self.draft.visit(1);
             if !self.draft.has_room() {
-                return Cancelled { count, before, next: Some(next) };
+                return Cancelled { count, next: Some(number), ..found };
             }
         }
-        Cancelled { count, before, next: None }
+        Cancelled { count, ..found }
     }
 
-    /// See [`RetryJob`](crate::requests::RetryJob). The finished rows of the job's dependencies were read.
+    /// See [`RetryJob`](crate::requests::RetryJob). The rows of the job's dependencies were read.
     pub(crate) fn retry(&mut self, team: &Team, id: &JobId) -> Result<Job, ApiError> {
         let mut row = self.find(id)?;
         check_owner(team, &row)?;
         // The owner must still find its job after an administrator has retried it.
         let team = &if id.job_type.is_shared() { row.team.clone() } else { team.clone() };
         match row.job.status {
-            JobStatus::Scheduled | JobStatus::Retrying => drop(self.take_out(id.number)),
+            JobStatus::Scheduled | JobStatus::Retrying => {
+                self.fetch(id.number)?;
+                self.take_out(id.number);
+            }
             JobStatus::Failed | JobStatus::Cancelled => {
                 self.check_quota(team, &[&id.job_type])?;
                 self.ensure_retry(team, &row)?;
                 self.count_finished(&row, false);
                 row.team = team.clone();
                 self.draft.delete(rows::jobs(row.job.status), &Hex(id.number), 0);
+                self.list_as_loaded(id.number);
+                self.set_head(Index::After { number: id.number }, None);
                 // Dead letters are kept for longer than the jobs that they waited for.
                 row.awaited.retain(|number| {
-                    self.open.contains_key(number) || self.draft.final_status(*number).is_some()
+                    self.is_open(*number) || self.draft.final_status(*number).is_some()
                 });
                 // The type must stay, with its owner, although this may be its only job.
                 self.queue_of(&id.job_type, team).count_kept(row.job.status, false);
@@ -289,7 +299,9 @@ impl JobTable {
         if row.job.finished_ms.is_none_or(|finished_ms| finished_ms > finished_by_ms) {
             return Err(conflict(&row.job, "cancel it first"));
         }
-        if seconds(&self.dependents, id.number).next().is_some() {
+        if seconds(&self.dependents, id.number).next().is_some()
+            || self.backlog.heads.contains_key(&Index::After { number: id.number })
+        {
             return Err(conflict(&row.job, "other jobs still wait for it. Try again"));
         }
         self.count_finished(&row, false);
@@ -309,17 +321,17 @@ impl JobTable {
         Ok(())
     }
 
-    /// Jobs whose finished rows [`JobTable::settle`] needs.
+    /// Jobs whose rows [`JobTable::settle`] needs.
     pub(crate) fn unsettled(&self) -> impl Iterator<Item = u64> {
         self.unsettled.iter().copied()
     }
 
-    /// Tells the jobs that wait for a job how it has finished, as far as the transaction has room. Its finished
-    /// rows were read.
+    /// Tells the jobs that wait for a job how it has finished, as far as the transaction has room. Its rows
+    /// were read.
     pub(crate) fn settle(&mut self, number: u64) {
         let finished = self.draft.final_status(number);
         // An unfinished job is settled when it finishes.
-        while !self.open.contains_key(&number) {
+        while !self.is_open(number) {
             let dependent = seconds(&self.dependents, number).next();
             if dependent.is_some() && !self.draft.has_room() {
                 return;

@@ -1,16 +1,96 @@
-//! The log of a job: pages with rows of their own, and a last page in the job's row.
+//! The log of a job: full pages in blobs, a last page in the job's row, and *live* bytes in memory.
 //!
-//! Invariant: a log loses only its oldest bytes, so the place of a byte never changes.
+//! Readers see live bytes at once. The worker keeps them until they are stored, so that they outlast either the
+//! worker or the leader.
+//!
+//! Invariant: a stored log loses only its oldest bytes, so the place of a byte never changes.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use aspen_api::ApiError;
+use aspen_api::codec::Wire;
 use aspen_table::Hex;
 use bytes::Bytes;
+use net_blobs::BlobHash;
+use tokio::sync::watch;
 
 use super::JobTable;
-use crate::limits::{JOB_LOG_PAGE_BYTES, MAX_JOB_LOG_PAGES, MIN_JOB_LOG_BYTES};
+use crate::limits::{
+    JOB_LOG_PAGE_BYTES, MAX_JOB_LOG_PAGES, MAX_LIVE_JOB_LOG_BYTES, MAX_LIVE_JOB_LOG_TIME,
+    MAX_LIVE_JOB_LOGS_BYTES, MIN_JOB_LOG_BYTES,
+};
 use crate::requests::JobLog;
-use crate::rows::{self, Row};
+use crate::rows::{self, LogPage, Row};
+use crate::work::{ReportJob, Reported};
+use crate::{Progress, Shares, Team, invalid};
 
 const PAGE: u64 = JOB_LOG_PAGE_BYTES as u64;
+
+/// The end of a running job's log.
+#[derive(Clone, Default)]
+pub(crate) struct LiveLog {
+    /// The place of its first byte.
+    at: u64,
+    bytes: Bytes,
+    /// When it began at that place.
+    since_ms: u64,
+}
+
+impl LiveLog {
+    /// The bytes that continue a log with so many stored bytes.
+    pub(crate) fn after(&self, stored: u64) -> Bytes {
+        let known = stored.checked_sub(self.at).unwrap_or(u64::MAX);
+        self.bytes.slice(known.min(self.bytes.len() as u64) as usize..)
+    }
+}
+
+/// The live logs of running jobs.
+#[derive(Default)]
+pub(super) struct LiveLogs {
+    logs: BTreeMap<u64, watch::Sender<LiveLog>>,
+    bytes: Shares<MAX_LIVE_JOB_LOGS_BYTES>,
+}
+
+/// Pages that are to become a blob.
+pub(crate) struct Upload {
+    pub(crate) team: Team,
+    /// The place of the first byte.
+    pub(crate) at: u64,
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// A blob with a part of a log.
+pub(crate) struct LogBlob {
+    pub(crate) hash: BlobHash,
+    pub(crate) places: Range<u64>,
+}
+
+/// The row for the bytes of a log at a place.
+fn page_row(at: u64, bytes: &[u8], blob: Option<&LogBlob>) -> LogPage {
+    let end = at + bytes.len() as u64;
+    match blob.filter(|blob| blob.places.start <= at && end <= blob.places.end) {
+        Some(LogBlob { hash, places }) => {
+            LogPage::InBlob { blob: *hash, start: at - places.start, end: end - places.start }
+        }
+        None => LogPage::Inline { bytes: Bytes::copy_from_slice(bytes) },
+    }
+}
+
+/// Bytes of the running attempt's log that are stored.
+fn stored_of_attempt(row: &Row) -> u64 {
+    row.job.log_bytes - row.lease.as_ref().map_or(0, |lease| lease.log_start)
+}
+
+/// The bytes of a report that are not stored, and how many of them fill pages.
+fn unstored<'r>(row: &Row, report: &'r ReportJob) -> Result<(&'r [u8], usize), ApiError> {
+    let (stored, offset) = (stored_of_attempt(row), report.offset);
+    let gap = || invalid(format!("the attempt has stored {stored} bytes of its log, not {offset}"));
+    let known = stored.checked_sub(offset).ok_or_else(gap)?;
+    let new = report.log.get(known as usize..).unwrap_or_default();
+    let rest = (row.job.log_bytes + new.len() as u64) % PAGE;
+    Ok((new, new.len().saturating_sub(rest as usize)))
+}
 
 /// The first byte that the limit of one log keeps, if the log ends at `end`.
 fn first_within_limit(end: u64) -> u64 {
@@ -33,8 +113,115 @@ impl JobLog {
 }
 
 impl JobTable {
+    /// See [`ReportJob`]. If it returns pages, store them and call [`JobTable::store_log`].
+    pub(crate) fn report(&mut self, report: &ReportJob) -> Result<Option<Upload>, ApiError> {
+        let number = report.attempt.id.number;
+        let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(None) };
+        let (new, full) = unstored(row, report)?;
+        let live = self.live.logs.get(&number).map(|live| live.borrow().clone());
+        let age_ms = live
+            .filter(|live| !live.bytes.is_empty())
+            .map_or(0, |live| self.now_ms.abs_diff(live.since_ms));
+        let may_wait = !report.is_last
+            && new.len() < MAX_LIVE_JOB_LOG_BYTES
+            && u128::from(age_ms) < MAX_LIVE_JOB_LOG_TIME.as_millis()
+            && self.live.bytes.allows(&row.team, new.len());
+        let has_blob = !may_wait && full > 0 && self.room.log_blobs.allows(&row.team, full);
+        let upload = has_blob.then(|| Upload {
+            team: row.team.clone(),
+            at: row.job.log_bytes - row.log_tail.len() as u64,
+            bytes: [&row.log_tail, &new[..full]].concat(),
+        });
+        match &upload {
+            Some(upload) => self.count_log_blob(&upload.team, upload.bytes.len()),
+            None if may_wait => self.set_live(number, new),
+            None => self.store_log(report, None)?,
+        }
+        if let Some(progress) = report.progress.clone()
+            && let Some(mut open) = self.take_out(number)
+        {
+            open.row.job.progress =
+                Some(Progress { percent: progress.percent.min(100), ..progress });
+            self.save(open);
+        }
+        Ok(upload)
+    }
+
+    /// The answer to a report.
+    pub(crate) fn reported(&self, report: &ReportJob) -> Reported {
+        Reported {
+            stored_bytes: self.held_by(report.worker, &report.attempt).map(stored_of_attempt),
+        }
+    }
+
+    /// Stores the full pages of a report. The rest stays live if it can.
+    pub(crate) fn store_log(
+        &mut self,
+        report: &ReportJob,
+        blob: Option<&LogBlob>,
+    ) -> Result<(), ApiError> {
+        let number = report.attempt.id.number;
+        let Some(row) = self.held_by(report.worker, &report.attempt) else { return Ok(()) };
+        let (new, full) = unstored(row, report)?;
+        let may_wait = !report.is_last && self.live.bytes.allows(&row.team, new.len() - full);
+        let (stored, live) = new.split_at(if may_wait { full } else { new.len() });
+        let room = self.log_room(row, stored.len());
+        if !stored.is_empty()
+            && let Some(mut open) = self.take_out(number)
+        {
+            self.append(&mut open.row, stored, room, blob);
+            self.save(open);
+        }
+        self.set_live(number, live);
+        Ok(())
+    }
+
+    /// Shows readers the bytes after a job's stored log. A late copy of a report takes no bytes back.
+    fn set_live(&mut self, number: u64, bytes: &[u8]) {
+        let Some(row) = self.open.get(&number).map(|open| &open.row) else { return };
+        let (LiveLogs { logs, bytes: shares }, at) = (&mut self.live, row.job.log_bytes);
+        logs.entry(number).or_default().send_if_modified(|live| {
+            let known = live.after(at);
+            let has_news = bytes.len() > known.len();
+            let is_continued = live.at == at && !known.is_empty();
+            let since_ms = if is_continued { live.since_ms } else { self.now_ms };
+            let bytes = Bytes::copy_from_slice(if has_news { bytes } else { &known });
+            shares.count(&row.team, live.bytes.len(), false);
+            shares.count(&row.team, bytes.len(), true);
+            *live = LiveLog { at, bytes, since_ms };
+            has_news
+        });
+    }
+
+    /// The live log of a job, if the job runs. It closes when the attempt ends.
+    pub(crate) fn follow(&mut self, number: u64) -> Option<watch::Receiver<LiveLog>> {
+        self.open.get(&number)?.row.lease.as_ref()?;
+        Some(self.live.logs.entry(number).or_default().subscribe())
+    }
+
+    /// Keeps the live bytes of an attempt that ends without a last report. The caller saves the job.
+    pub(super) fn close_log(&mut self, number: u64) {
+        let live = self.live.logs.remove(&number).map(|live| live.borrow().bytes.clone());
+        if let Some(bytes) = live.filter(|bytes| !bytes.is_empty())
+            && let Some(open) = self.open.get(&number)
+        {
+            self.live.bytes.count(&open.row.team, bytes.len(), false);
+            self.append_unsaved(number, &bytes);
+        }
+    }
+
+    /// Appends to the log of a job without a blob. The caller saves the job.
+    pub(super) fn append_unsaved(&mut self, number: u64, bytes: &[u8]) {
+        let Some(open) = self.open.get(&number) else { return };
+        let room = self.log_room(&open.row, bytes.len());
+        let Some(mut open) = self.take_out(number) else { return };
+        self.append(&mut open.row, bytes, room, None);
+        open.bytes = open.row.to_bytes().len();
+        self.enter(open);
+    }
+
     /// Appends to the log of a job, and keeps its newest `room` bytes, give or take a part of a page.
-    pub(super) fn append(&mut self, row: &mut Row, bytes: &[u8], room: usize) {
+    fn append(&mut self, row: &mut Row, bytes: &[u8], room: usize, blob: Option<&LogBlob>) {
         let (number, old_pages) = (row.job.id.number, row.log_pages());
         let mut at = row.job.log_bytes - row.log_tail.len() as u64;
         let end = row.job.log_bytes + bytes.len() as u64;
@@ -55,11 +242,7 @@ impl JobTable {
         let mut rest = &text[row.log_from.saturating_sub(at) as usize..];
         at = at.max(row.log_from);
         while let Some((page, later)) = rest.split_at_checked((PAGE - at % PAGE) as usize) {
-            self.draft.set(
-                &rows::LOGS,
-                &(Hex(number), Hex(at / PAGE)),
-                &Bytes::copy_from_slice(page),
-            );
+            self.draft.set(&rows::LOGS, &(Hex(number), Hex(at / PAGE)), &page_row(at, page, blob));
             (rest, at) = (later, at + page.len() as u64);
         }
         (row.log_tail, row.job.log_bytes) = (Bytes::copy_from_slice(rest), end);

@@ -88,11 +88,23 @@ pub(super) struct Turn {
 }
 
 /// The unfinished jobs with one order key.
-#[derive(Default)]
 pub(super) struct Line {
+    /// The loaded ones.
     pub(super) jobs: BTreeSet<u64>,
     /// Whether one of them runs. That may be a later one, if a user has retried an earlier one.
     pub(super) is_running: bool,
+    /// No parked one has a lower number. `u64::MAX` if none is parked.
+    pub(super) parked_from: u64,
+    /// Whether that is more than a bound.
+    pub(super) is_exact: bool,
+}
+
+impl Line {
+    /// The oldest of its jobs that the leader knows of.
+    pub(super) fn oldest_known(&self) -> Option<u64> {
+        let parked = Some(self.parked_from).filter(|first| self.is_exact && *first < u64::MAX);
+        self.jobs.first().copied().into_iter().chain(parked).min()
+    }
 }
 
 /// The unfinished jobs of one type.
@@ -107,6 +119,8 @@ pub(super) struct Queue {
     pub(super) lines: BTreeMap<String, Line>,
     /// Jobs for each status, by its number.
     pub(super) counts: [u64; JobStatus::ALL.len()],
+    /// The parked jobs among these.
+    pub(super) parked: [u64; JobStatus::ALL.len()],
     /// When each pending job became due, and its number.
     pub(super) pending: BTreeSet<(u64, u64)>,
     /// The place of its last start among all starts.
@@ -115,7 +129,7 @@ pub(super) struct Queue {
 }
 
 /// The lane of a job, if it has one.
-pub(super) fn lane_of(row: &Row) -> Option<Cow<'_, str>> {
+pub(crate) fn lane_of(row: &Row) -> Option<Cow<'_, str>> {
     let is_hook_retry = row.job.failures > 0 && row.job.id.job_type.is_of_hook();
     if is_hook_retry { Some(HOOK_RETRIES.into()) } else { row.limit_key() }
 }
@@ -143,6 +157,7 @@ impl Queue {
             lanes,
             lines,
             counts,
+            parked: Default::default(),
             pending,
             last_start,
             times,
@@ -200,8 +215,33 @@ impl Queue {
         statuses.map(|status| self.counts[*status as usize]).sum()
     }
 
-    /// The job that may start next.
-    pub(super) fn next(&self, may_be_suspect: bool) -> Option<Rank> {
+    /// The jobs with a status that are in memory.
+    pub(super) fn loaded(&self, status: JobStatus) -> u64 {
+        self.counts[status as usize].saturating_sub(self.parked[status as usize])
+    }
+
+    /// The jobs with an order key. A new line has to be read, unless the type has no parked job.
+    pub(super) fn line(&mut self, key: &str) -> &mut Line {
+        let is_exact = self.parked.iter().all(|count| *count == 0);
+        let parked_from = if is_exact { u64::MAX } else { 0 };
+        let new = Line { jobs: BTreeSet::new(), is_running: false, parked_from, is_exact };
+        self.lines.entry(key.to_owned()).or_insert(new)
+    }
+
+    /// The loaded jobs of a lane, the next one first.
+    pub(super) fn ready_in_lane<'q>(
+        &'q self,
+        key: &str,
+    ) -> Option<impl DoubleEndedIterator<Item = Rank> + ExactSizeIterator + use<'q>> {
+        Some(self.lanes.get(key)?.ready.keys().map(|(rank, _)| *rank))
+    }
+
+    /// The job that may start next. A team is passed over unless its job `is_ahead` of its parked jobs.
+    pub(super) fn next(
+        &self,
+        may_be_suspect: bool,
+        is_ahead: impl Fn(Rank) -> bool,
+    ) -> Option<Rank> {
         if self.rules.is_paused || !self.pace.allows(self.rules.all, self.running()) {
             return None;
         }
@@ -209,7 +249,7 @@ impl Queue {
             let [others, suspects] = &turn.candidates;
             let firsts =
                 others.first().into_iter().chain(suspects.first().filter(|_| may_be_suspect));
-            let rank = *firsts.min()?;
+            let rank = *firsts.min().filter(|rank| is_ahead(**rank))?;
             Some(((!self.is_shared).then_some(rank.0), turn.running, turn.place, rank))
         };
         self.turns.values().filter_map(first).min().map(|(.., rank)| rank)

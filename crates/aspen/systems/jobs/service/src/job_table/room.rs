@@ -30,6 +30,9 @@ pub(super) struct Quotas {
     /// Bytes of the answers that are kept for repeated requests.
     pub(super) answers: Shares<DEFAULT_JOB_STORAGE_BYTES>,
     pub(super) answer_ends: Expiring,
+    /// Bytes of logs that went into blobs within a day. Blobs outlast their pages by about that time.
+    pub(super) log_blobs: Shares<DEFAULT_JOB_STORAGE_BYTES>,
+    pub(super) log_blob_ends: Expiring,
     /// Submits that found no room.
     pub(super) refused: u64,
 }

@@ -116,6 +116,8 @@ impl JobTable {
         room.answer_ends.expire(&mut room.answers, self.now_ms, rows::KEEP_ANSWER_MS);
         room.stored.set_limit(of_disk.unwrap_or(u64::MAX).min(most as u64) as usize);
         room.answers.set_limit(room.stored.limit() / JOB_EXTRA_PARTS);
+        room.log_blob_ends.expire(&mut room.log_blobs, self.now_ms, ARCHIVE_MS);
+        room.log_blobs.set_limit(room.stored.limit());
     }
 
     /// The bytes that all teams have stored.
@@ -166,6 +168,13 @@ impl JobTable {
             false if kept < JOB_LOG_PAGE_BYTES + MIN_JOB_LOG_BYTES => MIN_JOB_LOG_BYTES,
             false => kept,
         }
+    }
+
+    /// Counts a new blob of a team's logs. Without a limit on these, a job that prints without end would fill
+    /// the disks with blobs that wait for their collection.
+    pub(super) fn count_log_blob(&mut self, team: &Team, bytes: usize) {
+        let ends_ms = self.now_ms.saturating_add(ARCHIVE_MS);
+        self.room.log_blob_ends.add(&mut self.room.log_blobs, team, bytes, ends_ms);
     }
 
     /// Fails unless a team has room for the answer to one more request.

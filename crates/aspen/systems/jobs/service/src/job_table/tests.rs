@@ -4,15 +4,18 @@
 use aspen_api::Key;
 use aspen_api::codec::Wire;
 use aspen_api::kv::WriteOperation;
+use aspen_table::{RowKey, Table};
 use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
+use crate::indexes::{ENTRIES, HEADS, PARKED};
+use crate::limits::JOB_HEAD_JOBS;
 use crate::requests::SetJobRules;
-use crate::rows::{Kept, Stored};
 use crate::work::{Attempt, FinishJob, Offer, Outcome, ReportJob, WorkerSpec};
 use crate::{IfFailed, JobId, Limit, NewJob, Policy, Start};
 
+mod backlog;
 mod damage;
 mod rules;
 mod shares;
@@ -52,15 +55,24 @@ enum Step {
     NewLeader,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn submit() -> impl Strategy<Value = Step> {
     let (key, after) = (prop::option::of(0..2_u8), prop::option::weighted(0.3, any::<usize>()));
-    let most = || prop::option::of(1..4_u32);
     let submit =
         (0..4_usize, key.clone(), key, after, 0..3_usize, prop_oneof![Just(0), 0..3_000_u64]);
+    submit.prop_map(|(priority, order_key, limit_key, after, if_failed, delay_ms)| Step::Submit {
+        priority,
+        order_key,
+        limit_key,
+        after,
+        if_failed,
+        delay_ms,
+    })
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let most = || prop::option::of(1..4_u32);
     prop_oneof![
-        4 => submit.prop_map(|(priority, order_key, limit_key, after, if_failed, delay_ms)| {
-            Step::Submit { priority, order_key, limit_key, after, if_failed, delay_ms }
-        }),
+        4 => submit(),
         4 => (0..3_u64, 1..3_usize).prop_map(|(worker, count)| Step::Take { worker, count }),
         5 => (0..4_usize, 0..4_u8).prop_map(|(attempt, outcome)| Step::Finish { attempt, outcome }),
         1 => (0..4_usize, 0..20_000_usize).prop_map(|(attempt, bytes)| Step::Log { attempt, bytes }),
@@ -91,7 +103,9 @@ fn job_type() -> JobType {
 impl World {
     /// One transaction.
     fn turn(&mut self, apply: impl FnOnce(&mut Self)) {
-        self.job_table.draft = Draft::new(self.store.clone());
+        self.job_table.draft = Draft::default();
+        self.refill();
+        self.job_table.draft.set_read(self.store.clone());
         self.job_table
             .unsettled()
             .collect::<Vec<_>>()
@@ -99,6 +113,7 @@ impl World {
             .for_each(|job| self.job_table.settle(job));
         self.job_table.run_timers();
         apply(self);
+        assert!(self.job_table.park_surplus());
         for operation in std::mem::take(&mut self.job_table.draft).into_operations() {
             match operation {
                 WriteOperation::Set { key, value, .. } => self.store.insert(key, value),
@@ -110,17 +125,74 @@ impl World {
     fn loaded(&self) -> JobTable {
         let (now_ms, last_number) = (self.job_table.now_ms, self.job_table.last_number);
         let mut job_table = JobTable { now_ms, last_number, ..JobTable::default() };
-        // The rows of types follow those of jobs.
-        for (key, value) in self.store.iter().rev() {
-            if rows::OPEN.parse(key).is_some() {
-                job_table.load(Row::from_bytes(value.clone()).unwrap(), value.len());
-            } else if rows::STORED.parse(key).is_some() {
-                job_table.load_stored(Stored::from_bytes(value.clone()).unwrap());
-            } else if let Some(job_type) = rows::TYPES.parse(key) {
-                job_table.load_type(job_type, Kept::from_bytes(value.clone()).unwrap());
+        job_table.backlog.head_jobs = self.job_table.backlog.head_jobs;
+        self.rows(&rows::TYPES).for_each(|(job_type, kept)| job_table.load_type(job_type, kept));
+        self.rows(&rows::STORED).for_each(|(_, stored)| job_table.load_stored(stored));
+        self.rows(&PARKED).for_each(|((job_type, _), sum)| job_table.load_parked(job_type, sum));
+        self.rows(&HEADS).for_each(|(index, head)| job_table.load_head(index, head));
+        for (row, bytes) in self.rows(&LOADED).map(|(number, _)| self.open_row(number)) {
+            job_table.load(row, bytes);
+        }
+        self.read_firsts(&mut job_table);
+        job_table
+    }
+
+    fn rows<K: RowKey, V>(&self, table: &Table<K, V>) -> impl Iterator<Item = (K, V)> {
+        self.store.iter().filter_map(|(key, value)| {
+            Some((table.parse(key)?, table.decode(key, value.clone()).unwrap()))
+        })
+    }
+
+    fn open_row(&self, number: Hex) -> (Row, usize) {
+        let value = &self.store[&rows::key(&rows::OPEN, &number)];
+        (Row::from_bytes(value.clone()).unwrap(), value.len())
+    }
+
+    fn entries(&self, job_table: &JobTable, read: &IndexRead) -> Vec<Entry> {
+        let [from, end] = [read.from, END].map(|at| rows::key(&ENTRIES, &read.index.entry(at)));
+        let keys = self.store.range(from..end).map(|(key, _)| ENTRIES.parse(key).unwrap());
+        let parked = keys.filter(|(.., number)| !job_table.is_loaded(number.0));
+        let entry = |(_, Hex(order), number)| {
+            let (row, bytes) = self.open_row(number);
+            ((order, number.0), row, bytes)
+        };
+        parked.take(read.jobs + 1).map(entry).collect()
+    }
+
+    fn read_firsts(&self, job_table: &mut JobTable) {
+        for read in job_table.wanted_firsts().collect::<Vec<_>>() {
+            let first = self.entries(job_table, &read).first().map_or(END, |entry| entry.0);
+            job_table.note_first(&read.index, first);
+        }
+    }
+
+    fn refill(&mut self) {
+        let mut job_table = std::mem::take(&mut self.job_table);
+        for index in job_table.wanted_indexes(job_table.now_ms) {
+            if let Some(read) = job_table.refill_of(&index, job_table.now_ms) {
+                let found = self.entries(&job_table, &read);
+                job_table.refill(read, found);
             }
         }
-        job_table
+        self.read_firsts(&mut job_table);
+        self.job_table = job_table;
+    }
+
+    /// Runs turns until the job table has nothing left to do by itself.
+    fn catch_up(&mut self) {
+        let is_idle = (0..1_000).any(|_| {
+            self.turn(|_| {});
+            !self.job_table.wants_rows()
+        });
+        assert!(is_idle, "jobs are loaded and parked without end");
+    }
+
+    /// All unfinished jobs, also the parked ones.
+    fn open_rows(&self) -> BTreeMap<u64, Row> {
+        let now = |row: Row| Row { job: row.job.at(self.job_table.now_ms), ..row };
+        let stored = self.rows(&rows::OPEN).map(|(number, row)| (number.0, now(row)));
+        let loaded = self.job_table.open.iter().map(|(number, open)| (*number, open.row.clone()));
+        stored.chain(loaded).collect()
     }
 
     fn job(&self, at: usize) -> Option<JobId> {
@@ -147,9 +219,10 @@ impl World {
             Step::Log { attempt, bytes } => {
                 newest(attempt).into_iter().for_each(|(worker, attempt)| {
                     let log = vec![0; bytes].into();
-                    self.job_table
-                        .report(ReportJob { worker, attempt, offset: 0, log, progress: None })
-                        .unwrap();
+                    let is_last = bytes % 2 == 0;
+                    let report =
+                        ReportJob { worker, attempt, offset: 0, log, progress: None, is_last };
+                    self.job_table.store_log(&report, None).unwrap();
                 });
             }
             Step::Cancel(at) => drop(self.job(at).map(|id| self.job_table.cancel(&id, None))),
@@ -190,7 +263,11 @@ impl World {
             sandbox: None,
         };
         for _ in 0..count {
-            let open: Vec<&Job> = self.job_table.open.values().map(|open| &open.row.job).collect();
+            if !self.job_table.draft.has_room() {
+                return;
+            }
+            let all = self.open_rows();
+            let open: Vec<&Job> = all.values().map(|row| &row.job).collect();
             let is_blocked = |job: &Job| {
                 let is_before = |other: &&Job| {
                     other.id.number < job.id.number || other.status == JobStatus::Running
@@ -224,8 +301,7 @@ impl World {
                         .iter()
                         .all(|other| other.options.limit_key != *key || rank(other) >= rank(job))
             };
-            let is_free =
-                |job: &Job| !(has_suspect && is_suspect(&self.job_table.open[&job.id.number].row));
+            let is_free = |job: &Job| !(has_suspect && is_suspect(&all[&job.id.number]));
             let expected = ready
                 .iter()
                 .filter(|job| is_first(job) && is_free(job))
@@ -239,7 +315,7 @@ impl World {
             );
             let is_done = |id: &JobId| {
                 let is_removed =
-                    rows::finished(id.number).iter().all(|key| !self.store.contains_key(key))
+                    rows::places(id.number).iter().all(|key| !self.store.contains_key(key))
                         && !self.job_table.open.contains_key(&id.number);
                 is_removed && self.retried.contains(&job.id.number)
                     || job.if_failed == IfFailed::Continue
@@ -272,7 +348,21 @@ impl World {
 
     /// The job table in memory is the job table that a new leader would load.
     fn check(&mut self) {
-        self.turn(|_| {});
+        self.catch_up();
+        let all = self.open_rows();
+        assert_eq!(self.job_table.room.jobs.sum(), all.len());
+        for counts in self.job_table.counts() {
+            let with =
+                |status| all.values().map(|row| &row.job).filter(move |job| job.status == status);
+            for status in JobStatus::ALL.iter().filter(|status| !status.is_final()) {
+                assert_eq!(counts.of(*status), with(*status).count() as u64);
+            }
+            assert_eq!(
+                counts.pending_since_ms,
+                with(JobStatus::Pending).map(|job| job.due_ms).min()
+            );
+        }
+        assert!(all.values().flat_map(|row| &row.awaited).all(|job| all.contains_key(job)));
         let mut loaded = self.loaded();
         loaded.run_timers();
         let state = |job_table: &JobTable| {
@@ -288,12 +378,25 @@ impl World {
 
 proptest! {
     #[test]
-    fn jobs_start_in_order_and_complete_once(steps in prop::collection::vec(step(), 0..80)) {
+    fn jobs_start_in_order_and_complete_once(
+        head_jobs in prop_oneof![3 => 1..4_usize, 1 => Just(JOB_HEAD_JOBS)],
+        backlog in prop::collection::vec(submit(), 0..16),
+        steps in prop::collection::vec((step(), 0..4_u8), 0..80),
+    ) {
         let mut world = World::default();
-        for step in steps {
+        world.job_table.backlog.head_jobs = head_jobs;
+        world.turn(|world| backlog.into_iter().for_each(|step| world.apply(step)));
+        for (step, haste) in steps {
+            if matches!(step, Step::Take { .. }) {
+                world.catch_up();
+            }
             match step {
                 Step::NewLeader => world.job_table = world.loaded(),
                 step => world.turn(|world| world.apply(step)),
+            }
+            // Some steps meet a job table that has yet to load jobs.
+            if haste < 2 {
+                continue;
             }
             world.check();
         }
@@ -301,6 +404,10 @@ proptest! {
         world.turn(|world| world.apply(Step::Rules(false, None, None)));
         for _ in 0..4 * world.jobs.len() {
             world.job_table.now_ms += 60_000;
+            world.catch_up();
+            if world.job_table.room.jobs.sum() == 0 {
+                break;
+            }
             world.turn(|world| world.take(0, 1));
             world.turn(|world| world.apply(Step::Finish { attempt: 0, outcome: 0 }));
         }

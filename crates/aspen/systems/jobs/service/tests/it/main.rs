@@ -149,8 +149,9 @@ fn pin_workers(pins: &mut Pins) {
         offset: 2,
         log: "l".into(),
         progress: job().progress,
+        is_last: true,
     };
-    pins.pin(&report, &Receipt { is_accepted: true });
+    pins.pin(&report, &Reported { stored_bytes: Some(3) });
     let outcome = Outcome::Failed { error: "e".to_owned(), is_final: true };
     pins.pin(
         &FinishJob { worker: 1, attempt: attempt(), outcome },

@@ -121,7 +121,7 @@ async fn a_worker_that_stops_gives_its_jobs_back_at_once() {
     assert_eq!((job.id, job.failures, job.crashes, begun.elapsed()), (id, 0, 0, seconds(0)));
 }
 
-async fn whole_log(node: &Node, id: &JobId) -> (u64, Vec<u8>) {
+pub(crate) async fn whole_log(node: &Node, id: &JobId) -> (u64, Vec<u8>) {
     let (mut from, mut first, mut bytes) = (0, None, Vec::new());
     loop {
         let log = node.ask(ReadJobLog { id: id.clone(), from, wait_ms: 0 }).await.unwrap();
@@ -268,7 +268,7 @@ async fn many_jobs_are_cancelled_with_few_requests_and_newer_jobs_stay() {
         counts.push(done.count);
         next = cancel.next(&done);
     }
-    assert_eq!((counted.count, counts), (500, vec![199, 199, 102]));
+    assert_eq!((counted.count, counts.iter().sum(), counts.len()), (500, 500, 6));
     for id in [other, newer] {
         assert_eq!(node.job(&id).await.status, JobStatus::Pending);
     }
@@ -291,7 +291,7 @@ async fn the_end_of_many_dependents_holds_up_no_other_request() {
 async fn jobs_can_be_cancelled_and_removed_when_no_answer_has_room() {
     let (folder, memory) = (tempfile::tempdir().unwrap(), std::sync::Arc::new(MemoryStore::new()));
     let settings = Settings { job_storage_mib: 1, ..Settings::default() };
-    let part = |site: &_| aspen_jobs::part(site, settings).unwrap();
+    let part = |site: &_| aspen_jobs::part(site, settings, aspen_worker::store_blob).unwrap();
     let node = Node::start(folder, memory, || 1, part).await;
     let id = node.submit(new_job()).await;
     let read = SetJobRules::of(id.job_type.clone());

@@ -4,6 +4,7 @@
 mod faults;
 mod jobs;
 mod node;
+mod scale;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ async fn start_on(memory: Arc<MemoryStore>, begun: Instant) -> Arc<Node> {
         ..Settings::default()
     };
     Node::start(tempfile::tempdir().unwrap(), memory, clock, |site| {
-        aspen_jobs::part(site, settings).unwrap()
+        aspen_jobs::part(site, settings, aspen_worker::store_blob).unwrap()
     })
     .await
 }

@@ -37,6 +37,7 @@ async fn start_with(error_ms: Arc<AtomicI64>) -> Arc<Node> {
         let mut all = aspen_jobs::part(
             site,
             Settings { job_retention: years, failed_job_retention: years, ..Settings::default() },
+            |_, _, _, _| unreachable!("no job logs"),
         )
         .unwrap();
         all.join(part(site, ()).unwrap());

@@ -53,13 +53,20 @@ proptest! {
             for attempt in attempts.clone() {
                 let (offset, log) = (offset as u64, Bytes::copy_from_slice(&all[offset..]));
                 let progress = Some(Progress { percent: 1, message: text.clone() });
-                let report = ReportJob { worker: 1, attempt, offset, log, progress };
-                world.turn(|world| assert!(world.job_table.report(report).unwrap()));
+                let report = ReportJob { worker: 1, attempt, offset, log, progress, is_last: true };
+                world.turn(|world| {
+                    world.job_table.report(&report).unwrap();
+                    world.job_table.store_log(&report, None).unwrap();
+                });
             }
         }
         for Open { row, .. } in world.job_table.open.values().map(|open| &**open) {
-            let page = |page| &world.store[&rows::key(&rows::LOGS, &(Hex(row.job.id.number), Hex(page)))][..];
-            let kept: Vec<_> = row.log_pages().map(page).chain([&row.log_tail[..]]).collect();
+            let pages = world.rows(&rows::LOGS).filter(|((job, _), _)| job.0 == row.job.id.number);
+            let pages = pages.map(|(_, page)| match page {
+                rows::LogPage::Inline { bytes } => bytes,
+                rows::LogPage::InBlob { .. } => unreachable!("no blob was stored"),
+            });
+            let kept: Vec<_> = pages.chain([row.log_tail.clone()]).collect();
             prop_assert!(kept.concat() == all[row.log_from as usize..]);
             prop_assert!(row.kept_log_bytes() >= all.len().min(MIN_JOB_LOG_BYTES));
         }

@@ -1,0 +1,186 @@
+//! The way of a job's output: from its worker into blobs, and to readers. `job_table/log.rs` keeps the books.
+//!
+//! Invariants: a blob is held until the rows of its pages are written; trouble with blobs neither stops a job
+//! nor loses its output, since the rows then take the bytes.
+
+use std::future::pending;
+use std::time::Duration;
+
+use aspen_api::service::BoxFuture;
+use aspen_api::{ApiError, ErrorCode, Revision};
+use aspen_part::Site;
+use aspen_table::Hex;
+use bytes::Bytes;
+use net_blobs::{BlobHash, KeepOptions};
+use net_types::lock;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use crate::job_table::{JobTable, LiveLog, LogBlob, Upload};
+use crate::limits::{JOB_LOG_PAGE_BYTES, MAX_JOB_LOG_PART_BYTES, MAX_LIVE_JOB_LOG_BYTES};
+use crate::reads::{self, Found};
+use crate::requests::{JobLog, ReadJobLog};
+use crate::rows::{LOG_BLOBS, LOGS, LogPage, Row};
+use crate::service::{JobService, repeatable};
+use crate::work::{ReportJob, Reported};
+use crate::{JobId, Team};
+
+const PAGE: u64 = JOB_LOG_PAGE_BYTES as u64;
+const PART: u64 = MAX_JOB_LOG_PART_BYTES as u64;
+/// Time for storing one blob. A worker drops output if the cluster takes none for five seconds.
+const UPLOAD_TIME: Duration = Duration::from_secs(3);
+/// Time after such a timeout in which no blob is tried.
+const UPLOAD_PAUSE: Duration = Duration::from_secs(15);
+
+/// Ends the hold of a blob, once its rows are written.
+pub type EndHold = BoxFuture<'static, ()>;
+/// Stores bytes as a held blob of a team. Pass `aspen_worker::store_blob`. This crate does not link the blobs
+/// of a cluster, since that would make the workspace's longest chain of crates longer.
+pub type StoreBlob = fn(
+    &Site,
+    &Team,
+    Vec<u8>,
+    KeepOptions,
+) -> BoxFuture<'static, Result<(BlobHash, EndHold), ApiError>>;
+
+/// Never `NOT_FOUND`, which tells readers that the job is gone.
+fn unreadable(id: &JobId, why: &str) -> ApiError {
+    let text = format!("cannot read the log of {id}: {why}. Run: aspen-cli cluster health");
+    ApiError::new(ErrorCode::ServiceUnavailable, text)
+}
+
+impl JobService {
+    /// See [`ReportJob`].
+    pub(crate) async fn take_output(
+        &self,
+        team: Team,
+        report: ReportJob,
+    ) -> Result<Reported, ApiError> {
+        let first = report.clone();
+        let apply = move |job_table: &mut JobTable, _: &mut _| {
+            Ok((job_table.report(&first)?, job_table.reported(&first)))
+        };
+        let (upload, reported) = self.engine.ask(team.clone(), Vec::new(), apply).await?;
+        let Some(upload) = upload else { return Ok(reported) };
+        let (blob, end_hold) = self.upload(upload).await.unzip();
+        let apply = move |job_table: &mut JobTable, _: &mut _| {
+            job_table.store_log(&report, blob.as_ref())?;
+            Ok(job_table.reported(&report))
+        };
+        let reported = self.engine.ask(team, Vec::new(), apply).await?;
+        if let Some(end_hold) = end_hold {
+            end_hold.await;
+        }
+        Ok(reported)
+    }
+
+    async fn upload(&self, Upload { team, at, bytes }: Upload) -> Option<(LogBlob, EndHold)> {
+        if lock(&self.slow_upload).is_some_and(|at| at.elapsed() < UPLOAD_PAUSE) {
+            return None;
+        }
+        let (places, options) = (at..at + bytes.len() as u64, KeepOptions::named(LOG_BLOBS));
+        match timeout(UPLOAD_TIME, (self.store_blob)(&self.site, &team, bytes, options)).await {
+            Ok(Ok((hash, hold))) => return Some((LogBlob { hash, places }, hold)),
+            Ok(Err(error)) => tracing::debug!(%error, "the output of a job is stored in rows"),
+            Err(_) => {
+                tracing::info!("blobs are slow, so the output of jobs is stored in rows");
+                *lock(&self.slow_upload) = Some(Instant::now());
+            }
+        }
+        None
+    }
+
+    /// See [`ReadJobLog`].
+    pub(crate) async fn read_output(
+        &self,
+        team: Team,
+        read: ReadJobLog,
+    ) -> Result<JobLog, ApiError> {
+        let (Found { row, revision, .. }, live) = self.wait_for_output(&team, &read).await?;
+        let (stored, mut job) = (row.job.log_bytes, row.job.clone().at(self.site.member.wall().0));
+        job.log_bytes += live.len() as u64;
+        // The reader may have seen live bytes that this leader has yet to get. It must not see them twice.
+        let is_early = row.lease.is_some() && read.from <= stored + MAX_LIVE_JOB_LOG_BYTES as u64;
+        let from = read.from.clamp(row.log_from, if is_early { u64::MAX } else { job.log_bytes });
+        let pages = row.log_pages();
+        let (first, end) = (pages.end.min(from / PAGE), pages.end.min((from + PART) / PAGE));
+        let mut bytes = self.pages(&read.id, first..end, revision).await?;
+        if end == pages.end {
+            bytes.extend_from_slice(&row.log_tail);
+            bytes.extend_from_slice(&live);
+        }
+        bytes.drain(..bytes.len().min((from - row.log_from.max(first * PAGE)) as usize));
+        bytes.truncate(MAX_JOB_LOG_PART_BYTES);
+        Ok(JobLog { from, bytes: bytes.into(), job })
+    }
+
+    /// Returns a job, and the live bytes that follow its stored log.
+    async fn wait_for_output(
+        &self,
+        team: &Team,
+        read: &ReadJobLog,
+    ) -> Result<(Found, Bytes), ApiError> {
+        let (store, until) = (&self.site.store, Instant::now() + reads::wait(read.wait_ms));
+        loop {
+            let found = reads::find(store, team, &read.id, 0, |_| true).await?;
+            let mut updates = self.live_log(team, &found.row).await?;
+            let (stored, is_final) = (found.row.job.log_bytes, found.row.job.status.is_final());
+            let live = updates.as_mut().map(|live| live.borrow_and_update().after(stored));
+            let live = live.unwrap_or_default();
+            let wait_ms = until.saturating_duration_since(Instant::now()).as_millis() as u64;
+            if wait_ms == 0 || is_final || stored + live.len() as u64 > read.from {
+                return Ok((found, live));
+            }
+            let update = async {
+                match &mut updates {
+                    Some(updates) => drop(updates.changed().await),
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                () = update => {}
+                changed = reads::next_change(store, &found, wait_ms) => changed?,
+            }
+        }
+    }
+
+    async fn live_log(
+        &self,
+        team: &Team,
+        row: &Row,
+    ) -> Result<Option<watch::Receiver<LiveLog>>, ApiError> {
+        if row.lease.is_none() {
+            return Ok(None);
+        }
+        let number = row.job.id.number;
+        let follow = move |job_table: &mut JobTable, _: &mut _| Ok(job_table.follow(number));
+        self.engine.ask(team.clone(), Vec::new(), follow).await.map_err(repeatable)
+    }
+
+    /// The bytes of some full pages.
+    async fn pages(
+        &self,
+        id: &JobId,
+        pages: std::ops::Range<u64>,
+        revision: Revision,
+    ) -> Result<Vec<u8>, ApiError> {
+        let keys: Vec<_> = pages.map(|page| (Hex(id.number), Hex(page))).collect();
+        let (mut all, mut last_blob, mut content) = (Vec::new(), None, Vec::new());
+        for page in LOGS.get_many(&self.site.store, &keys, Some(revision)).await? {
+            match page.ok_or_else(|| unreadable(id, "a page is missing"))?.value {
+                LogPage::Inline { bytes } => all.extend_from_slice(&bytes),
+                LogPage::InBlob { blob, start, end } => {
+                    if last_blob.replace(blob) != Some(blob) {
+                        let read = self.site.blobs.get_bytes(blob, PART + PAGE).await;
+                        content = read.map_err(|error| unreadable(id, &error.to_string()))?;
+                    }
+                    let bytes = content.get(start as usize..end as usize);
+                    all.extend_from_slice(
+                        bytes.ok_or_else(|| unreadable(id, "a blob is too short"))?,
+                    );
+                }
+            }
+        }
+        Ok(all)
+    }
+}

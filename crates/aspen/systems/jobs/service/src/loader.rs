@@ -41,7 +41,7 @@ impl Loader<'_> {
             let jobs = self.jobs(numbers).await?;
             jobs.into_iter().flatten().for_each(|(row, bytes)| table.load(row, bytes));
         }
-        Ok(())
+        self.read_firsts(table).await
     }
 
     /// Loads the parked jobs that are needed next.
@@ -54,6 +54,10 @@ impl Loader<'_> {
                 table.refill(read, found);
             }
         }
+        self.read_firsts(table).await
+    }
+
+    async fn read_firsts(&self, table: &mut JobTable) -> Result<(), ApiError> {
         for read in table.wanted_firsts().collect::<Vec<_>>() {
             let first = self.entries(table, &read).await?.first().map_or(END, |entry| entry.0);
             table.note_first(&read.index, first);

@@ -68,7 +68,6 @@ impl JobTable {
             let Some((number, policy)) = self.choose(worker) else { break };
             self.log_heading(number, worker);
             let Some(mut open) = self.take_out(number) else { break };
-            let is_last = self.has_emptied_head(&open.row);
             self.begin(&mut open, worker, round, policy);
             bytes += (open.row.data_bytes + open.row.file_bytes) as usize;
             taken.extend(AssignedJob::of(&open.row));
@@ -76,7 +75,7 @@ impl JobTable {
             let lane = super::queue::lane_of(&open.row).map(String::from);
             let job = self.save(open);
             self.note_start(&job, team, lane.as_deref());
-            if is_last {
+            if self.has_emptied_head(number) {
                 // The next turn loads more. Until then, a job with a lower priority would go first.
                 self.draft.close();
                 break;

@@ -129,21 +129,21 @@ impl JobTable {
     }
 
     /// The indexes with parked jobs that compete with a job.
-    fn rivals(&self, row: &Row) -> impl Iterator<Item = (&Index, &Head)> {
+    fn rivals(&self, number: u64) -> impl Iterator<Item = (&Index, &Head)> {
         let heads = &self.backlog.heads;
-        let indexes = (!heads.is_empty()).then(|| [Some(Index::ready(row)), Index::lane(row)]);
+        let row = self.open.get(&number).filter(|_| !heads.is_empty()).map(|open| &open.row);
+        let indexes = row.map(|row| [Some(Index::ready(row)), Index::lane(row)]);
         indexes.into_iter().flatten().filter_map(|index| heads.get_key_value(&index?))
     }
 
     /// Whether a ready job comes before all parked jobs of its team and its lane.
     pub(super) fn is_ahead(&self, rank: Rank) -> bool {
-        let mut rivals = self.open.get(&rank.1).into_iter().flat_map(|open| self.rivals(&open.row));
-        rivals.all(|(_, head)| position(rank) < head.position())
+        self.rivals(rank.1).all(|(_, head)| position(rank) < head.position())
     }
 
-    /// Whether a job that was taken out was the last of a head.
-    pub(super) fn has_emptied_head(&self, row: &Row) -> bool {
-        self.rivals(row).any(|(index, head)| self.ahead_of(index, *head) == 0)
+    /// Whether a job that has started was the last of a head.
+    pub(super) fn has_emptied_head(&self, number: u64) -> bool {
+        self.rivals(number).any(|(index, head)| self.ahead_of(index, *head) == 0)
     }
 
     /// Has the next turn load the parked jobs that have waited for a finished job.

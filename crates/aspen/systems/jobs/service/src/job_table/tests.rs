@@ -138,7 +138,10 @@ impl World {
     }
 
     fn rows<K: RowKey, V>(&self, table: &Table<K, V>) -> impl Iterator<Item = (K, V)> {
-        self.store.iter().filter_map(|(key, value)| {
+        let range = table.scan().range().unwrap().unwrap();
+        let [start, end] =
+            [range.start(), range.end().unwrap()].map(|key| Key::new(key.to_vec()).unwrap());
+        self.store.range(start..end).filter_map(|(key, value)| {
             Some((table.parse(key)?, table.decode(key, value.clone()).unwrap()))
         })
     }

@@ -26,7 +26,11 @@ async fn start_on(memory: Arc<MemoryStore>, begun: Instant) -> Arc<Node> {
         ..Settings::default()
     };
     Node::start(tempfile::tempdir().unwrap(), memory, clock, |site| {
-        aspen_jobs::part(site, settings, aspen_worker::store_blob).unwrap()
+        // Blobs need real time, so logs go into rows.
+        aspen_jobs::part(site, settings, |_, _, _, _| {
+            Box::pin(async { Err(aspen_api::invalid("no blobs")) })
+        })
+        .unwrap()
     })
     .await
 }

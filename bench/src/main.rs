@@ -11,6 +11,7 @@
 
 mod all;
 mod apply;
+mod backlog;
 mod bigstore;
 mod bus;
 mod calls;

@@ -2,7 +2,8 @@
 
 use super::{Goal, Measurement, Run};
 use crate::{
-    apply, bigstore, coordination, cores, daemons, dns, jobs, kv, plugins, sandbox, secrets, stalls,
+    apply, backlog, bigstore, coordination, cores, daemons, dns, jobs, kv, plugins, sandbox,
+    secrets, stalls,
 };
 
 pub(super) const STORE: &[Measurement] = &[
@@ -189,6 +190,13 @@ pub(super) const COMPUTE: &[Measurement] = &[
         goal: Goal::AtMost(10.0),
         needs: &["node", "python", "redis"],
         run: Run::Code(jobs::latency),
+    },
+    Measurement {
+        name: "job-failover",
+        about: "from a killed leader to the next start, with 100,000 waiting jobs",
+        goal: Goal::Unset,
+        needs: &["node"],
+        run: Run::Code(backlog::failover),
     },
     Measurement {
         name: "job-sandbox",

@@ -4,6 +4,7 @@
 mod faults;
 mod jobs;
 mod node;
+mod scale;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,11 @@ async fn start_on(memory: Arc<MemoryStore>, begun: Instant) -> Arc<Node> {
         ..Settings::default()
     };
     Node::start(tempfile::tempdir().unwrap(), memory, clock, |site| {
-        aspen_jobs::part(site, settings).unwrap()
+        // Blobs need real time, so logs go into rows.
+        aspen_jobs::part(site, settings, |_, _, _, _| {
+            Box::pin(async { Err(aspen_api::invalid("no blobs")) })
+        })
+        .unwrap()
     })
     .await
 }

@@ -84,6 +84,8 @@ impl Server {
             server.ask("sys/init", Some(json!({ "secret_shares": 1, "secret_threshold": 1 })));
         server.token = keys["root_token"].as_str().unwrap().to_owned();
         server.ask("sys/unseal", Some(json!({ "key": keys["keys"][0] })));
+        // Until it leads, it may answer with a redirect, which curl takes for a success.
+        server.ask("sys/health", None);
         server.ask("sys/mounts/secret", Some(json!({ "type": "kv-v2" })));
         server.with_secret()
     }

@@ -19,10 +19,6 @@ pub(crate) const SEGMENT_HEADER_BYTES: usize = 192;
 pub(crate) const RECORD_HEADER_BYTES: usize = 72;
 /// Offsets of records are multiples of this.
 pub(crate) const RECORD_ALIGN: usize = 8;
-/// Bytes that an entry's hash covers before the payload.
-const CHAIN_PREFIX_BYTES: usize = 49;
-/// Bytes that BLAKE3 hashes in parallel on the widest processors.
-const HASH_LANES_BYTES: usize = 16 << 10;
 
 /// A BLAKE3 hash of the chain.
 pub(crate) type ChainHash = [u8; 32];
@@ -54,14 +50,15 @@ pub(crate) fn chain(
     kind: RecordKind,
     payload: &[u8],
 ) -> ChainHash {
-    // BLAKE3 hashes chunks in parallel only if they are aligned in one slice. A copy costs less than that saves.
-    let (first, rest) = payload.split_at(payload.len().min(HASH_LANES_BYTES - CHAIN_PREFIX_BYTES));
-    let (term, index) = (id.term.to_le_bytes(), id.index.to_le_bytes());
-    let start = [previous, &term[..], &index, &[kind as u8], first].concat();
-    match rest.is_empty() {
-        true => blake3::hash(&start).into(),
-        false => blake3::Hasher::new().update(&start).update(rest).finalize().into(),
-    }
+    let mut fixed = [0u8; 49];
+    fixed[..32].copy_from_slice(previous);
+    fixed[32..40].copy_from_slice(&id.term.to_le_bytes());
+    fixed[40..48].copy_from_slice(&id.index.to_le_bytes());
+    fixed[48] = kind as u8;
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&fixed);
+    hasher.update(payload);
+    *hasher.finalize().as_bytes()
 }
 
 /// The hash of an entry that this node never had, because a snapshot replaced it.

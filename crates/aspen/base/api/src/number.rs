@@ -83,7 +83,7 @@ pub mod family {
             NODE => "the node",
             KV => "the key-value service",
             CLUSTER => "the membership service",
-            STATUS => "the status page",
+            STATUS => "the status report",
             MESH => "the mesh-secret service",
             SQL => "the SQL service",
             TABLE => "the table service",

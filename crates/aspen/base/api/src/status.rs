@@ -1,4 +1,4 @@
-//! The state of a whole cluster at one moment: what the status page, `/status.json` and `aspen-cli top` show.
+//! The state of a whole cluster at one moment: what the console, `/status.json` and `aspen-cli top` show.
 //!
 //! It travels as JSON. Members of other versions ignore keys that they do not know, and leave out others.
 
@@ -163,7 +163,7 @@ pub struct MemberStatus {
     pub requests_per_second: Option<f64>,
     /// Log entries that the leader has and this member lacks.
     pub entries_behind: Option<u64>,
-    /// Its status page, if it can be opened from where this one is.
+    /// Its console, if it can be opened from where this one is.
     pub page: Option<String>,
 }
 

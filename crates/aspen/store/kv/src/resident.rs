@@ -1,5 +1,5 @@
-//! What can be done at once: work that is small, reads nothing from a medium, and leaves the head of a long queue
-//! alone, since the next row may be behind many removed rows.
+//! What can be done at once: work that is small, reads nothing from a medium, and leaves the head of a long
+//! queue alone, since the next row may be behind many removed rows.
 //!
 //! A node does such work on the thread that also keeps its peers informed, and everything else apart from
 //! it. Nothing but time depends on the answer.

@@ -69,8 +69,8 @@ impl Segment {
 
     /// Writes zeros after `end`, the end of the records, unless the next block has them already.
     ///
-    /// The first write to a reserved block changes the file's metadata, which doubles the time of its sync. This
-    /// lets many blocks share that cost. The zeros grow with the records, so that quiet logs write few.
+    /// The first write to a reserved block changes the file's metadata, which doubles the time of its sync.
+    /// This lets many blocks share that cost. The zeros grow with the records, so that quiet logs write few.
     pub(crate) fn zero_ahead(&self, end: u64) {
         let from = end.next_multiple_of(BLOCK_BYTES);
         if from < self.zeroed.load(Ordering::Relaxed) {

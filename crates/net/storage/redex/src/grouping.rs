@@ -1,10 +1,10 @@
 //! Concurrent appends of one program share a request and an entry, as the records of a Kafka producer do.
 //!
-//! No append waits for a timer. A lone append leaves at once. Further appends let the other ready tasks run once,
-//! and then leave together.
+//! No append waits for a timer. A lone append leaves at once. Further appends let the other ready tasks run
+//! once, and then leave together.
 //!
-//! Invariants: the events of an append stay together and in order; any member of a group drives its request, so a
-//! caller that gives up delays no other.
+//! Invariants: the events of an append stay together and in order; any member of a group drives its request, so
+//! a caller that gives up delays no other.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};

@@ -126,8 +126,10 @@ impl History {
     }
 
     fn change_host(&mut self, host: u64) {
+        // A daemon that crashes starts again on its node. Its move to another node goes on.
+        let still_moves = self.host == Some(host) && self.target().is_some_and(|to| to != host);
         (self.incarnation, self.host, self.ready) = (self.incarnation + 1, Some(host), None);
-        if let Some(spec) = &mut self.spec {
+        if let Some(spec) = self.spec.as_mut().filter(|_| !still_moves) {
             // The move is over, wherever the daemon is now.
             spec.target = None;
             let moves = [spec.next_move.take(), spec.last_move.take()];
@@ -254,6 +256,18 @@ mod tests {
 
     /// In each phase of a move: what no one may say then has no effect, neither from an old host nor from one
     /// that never was.
+    #[test]
+    fn a_restart_on_the_same_node_keeps_a_move_and_another_host_ends_it() {
+        let mut history = History::default();
+        history.apply(0, Record::Wanted { spec: Spec { is_running: true, ..Spec::default() } });
+        history.apply(1, Record::Claimed { host: 1, incarnation: 1 });
+        history.apply(2, Record::Asked { ask: DaemonCommand::move_to(2, "asked") });
+        history.apply(3, Record::Claimed { host: 1, incarnation: 2 });
+        assert_eq!(history.target(), Some(2));
+        history.apply(4, Record::Claimed { host: 3, incarnation: 3 });
+        assert_eq!(history.target(), None);
+    }
+
     #[test]
     fn forged_records_change_nothing_in_any_phase() {
         let spec = Spec {

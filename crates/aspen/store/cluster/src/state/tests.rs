@@ -369,6 +369,8 @@ fn a_table_is_small_unless_a_walk_would_pass_many_rows_even_removed_ones() {
             done.unwrap();
         }
     };
+    // A table at the very end of a file never counts as small. Real stores have later tables.
+    lock(&store.current).state.tables.insert(TableId::Replies, b"later", &[]).unwrap();
     for (index, (rows, is_set)) in (1..).zip([(3, true), (5_000, true), (5_000, false)]) {
         store.apply(&store.decode(vec![entry(index, vec![1])]).unwrap(), 0).unwrap();
         change(rows, is_set);

@@ -236,6 +236,8 @@ fn a_freeze_stops_changes_through_every_node() {
     assert_eq!(nodes[2].take().unwrap().end("-TERM"), Some(0));
     says(folder, "0", &FREEZE);
     wait_for(|| faults(folder, "0").contains("frozen"));
+    // A refusal shows that this node itself has read the freeze.
+    wait_for(|| run(folder, &["--node", "0", "daemon", "stop", "absent"]).status.code() == Some(5));
     fails(folder, "0", &stop, 5, "bad deploy");
     nodes[2] = Some(start(folder, 2, &nodes));
     fails(folder, "2", &stop, 5, "bad deploy");

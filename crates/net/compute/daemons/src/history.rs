@@ -126,7 +126,7 @@ impl History {
     }
 
     fn change_host(&mut self, host: u64) {
-        // A daemon that crashes starts again on its node. Its move to another node goes on.
+        // A daemon that crashes starts again on its node. Its move to another node continues.
         let still_moves = self.host == Some(host) && self.target().is_some_and(|to| to != host);
         (self.incarnation, self.host, self.ready) = (self.incarnation + 1, Some(host), None);
         if let Some(spec) = self.spec.as_mut().filter(|_| !still_moves) {

@@ -12,7 +12,7 @@ from nodes import eventually, report
 PERCENT = int(os.environ.get("BENCH_PERCENT", 100))
 PAGES = """/ /keys /keys?prefix=flat/ /keys?prefix=tree/ /keys/key?key=flat/7 /secrets /files /logs /daemons /jobs /jobs?status=failed
            /jobs?status=pending /jobs?type=a /repos /people /audit /sql /tables /tables/open_jobs /tables/open_jobs?q=absent
-           /tables/objects /tables/objects?q=absent""".split()
+           /tables/s3_objects /tables/s3_objects?q=absent""".split()
 
 
 def add_keys(cluster, pattern, count):

@@ -7,7 +7,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::thread::Thread;
 
 use net_disk::DiskUsage;
 use net_types::lock;
@@ -35,18 +34,7 @@ type Written = oneshot::Sender<bool>;
 /// One log of a node.
 pub(crate) struct Audit {
     lines: Sender<(Vec<u8>, Written)>,
-    /// Is dropped after `lines`, so that the thread sees their end.
-    writer: WakeOnDrop,
     is_writable: Arc<Mutex<Option<bool>>>,
-}
-
-#[derive(Clone)]
-struct WakeOnDrop(Thread);
-
-impl Drop for WakeOnDrop {
-    fn drop(&mut self) {
-        self.0.unpark();
-    }
 }
 
 pub(crate) fn failure() -> Failure {
@@ -67,8 +55,8 @@ impl Audit {
         let of_disk = DiskUsage::of(folder).map_or(u64::MAX, |disk| disk.total_bytes / DISK_PARTS);
         let max_bytes = MAX_FILE_BYTES.min(of_disk);
         let work = move || LogFile { path, file: None, bytes: 0, max_bytes }.run(waiting, &noted);
-        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(work)?;
-        Ok(Self { lines, writer: WakeOnDrop(thread.thread().clone()), is_writable })
+        std::thread::Builder::new().name("audit".to_owned()).spawn(work)?;
+        Ok(Self { lines, is_writable })
     }
 
     /// Whether the last line was written; `None` before the first line.
@@ -82,10 +70,6 @@ impl Audit {
         line.push(b'\n');
         let (written, answer) = oneshot::channel();
         self.lines.send((line, written)).await.map_err(|_| failure())?;
-        // A wake-up costs more than a line, so the other ready calls add their lines first.
-        let wake = self.writer.clone();
-        tokio::task::yield_now().await;
-        drop(wake);
         match answer.await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(failure()),
@@ -103,13 +87,9 @@ struct LogFile {
 impl LogFile {
     /// Writes all lines that wait with one call of the system.
     fn run(mut self, mut waiting: Receiver<(Vec<u8>, Written)>, is_writable: &Mutex<Option<bool>>) {
-        while !(waiting.is_closed() && waiting.is_empty()) {
-            let batch = std::iter::from_fn(|| waiting.try_recv().ok()).take(MAX_WAITING);
-            let (lines, callers): (Vec<_>, Vec<_>) = batch.unzip();
-            if lines.is_empty() {
-                std::thread::park();
-                continue;
-            }
+        let mut batch = Vec::new();
+        while waiting.blocking_recv_many(&mut batch, MAX_WAITING) > 0 {
+            let (lines, callers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
             let result = self.append(&lines.concat());
             let was_writable = lock(is_writable).replace(result.is_ok());
             if let Err(error) = &result

@@ -133,14 +133,9 @@ impl Task {
 
     pub(super) async fn run(mut self) {
         self.settle();
-        let mut alarm = std::pin::pin!(tokio::time::sleep_until(self.next_sweep));
         while !self.is_over {
             let timeout = self.started + self.replica.next_timeout().since(Instant::ZERO);
             let next = timeout.min(self.next_sweep).min(self.next_sync.unwrap_or(timeout));
-            // Setting a timer can wake another thread. An early alarm only costs a turn.
-            if alarm.deadline() > next || alarm.is_elapsed() {
-                alarm.as_mut().reset(next);
-            }
             tokio::select! {
                 biased;
                 Some(news) = self.heard.recv() => self.hear(news),
@@ -148,7 +143,7 @@ impl Task {
                     Some(input) => self.take(input),
                     None => return,
                 },
-                () = &mut alarm => {}
+                () = tokio::time::sleep_until(next) => {}
             }
             for _ in 0..MAX_TURN {
                 if let Ok(news) = self.heard.try_recv() {

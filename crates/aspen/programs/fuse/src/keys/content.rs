@@ -26,7 +26,7 @@ pub(super) struct Content {
     /// The revision of the value that it started from; 0 for a new key.
     pub(super) revision: Revision,
     pub(super) unsaved: Option<Unsaved>,
-    /// Counts the changes, to notice those that are made during a save.
+    /// Counts the changes, to notice a change during a save.
     pub(super) edits: u64,
     /// Nothing has happened since `open` created or emptied the file.
     pub(super) is_blank: bool,

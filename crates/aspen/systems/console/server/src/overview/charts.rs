@@ -97,7 +97,7 @@ struct Window {
 }
 
 impl Window {
-    /// Without a span: the shortest one that has the whole history, from its beginning on.
+    /// The default is the shortest span that covers the whole history.
     fn new(members: &[Drawn<'_>], span: Option<usize>, now_ms: u64) -> Self {
         let steps =
             |span| members.iter().flat_map(move |it| points(it, span)).map(|point| point.step);

@@ -47,7 +47,7 @@ pub(crate) const HEADLINES: &[Headline] = &[
     ("log-replicate", "Append to a replicated log"),
     ("kv-write-64", "Write keys, 64 clients"),
     ("kv-read-64", "Read keys, 64 clients"),
-    ("watch-1000", "Notify 1,000 watchers, p99"),
+    ("watch-1000-apart", "Notify 1,000 watchers, p99"),
     ("lock", "Take and release a lock"),
     ("secret-read-64", "Read secrets, 64 clients"),
     ("job-throughput", "Run empty jobs"),

@@ -71,10 +71,13 @@ async fn race<F: Future<Output = ()>>(
 }
 
 /// One of our watchers.
-async fn watch(client: Client, from: Revision, race: Arc<Race>) {
+async fn watch(client: Client, from: Revision, limit: u32, race: Arc<Race>) {
     let range = aspen_api::KeyRange::from(&key(WATCHED));
-    let mut pages =
-        client.pages(ReadChanges { wait_ms: 60_000, ..ReadChanges::since(range, from) });
+    let mut pages = client.pages(ReadChanges {
+        wait_ms: 60_000,
+        limit: Some(limit),
+        ..ReadChanges::since(range, from)
+    });
     while let Some(Ok(page)) = pages.next().await {
         page.changes.iter().for_each(|_| race.arrive());
     }
@@ -90,6 +93,16 @@ fn client(cluster: &AspenCluster) -> Client {
 
 /// Time from a write until it has reached 1,000 watchers.
 pub(crate) fn watch_1000(plan: &Plan) -> Outcome {
+    watches(plan, |_| 1_000)
+}
+
+/// The same, but no two watches of a client are equal, so each has its own request.
+pub(crate) fn watch_1000_apart(plan: &Plan) -> Outcome {
+    watches(plan, |n| 1_000 + n as u32)
+}
+
+/// `limit` gives each watcher of a client its page size.
+fn watches(plan: &Plan, limit: fn(usize) -> u32) -> Outcome {
     crate::rpc::runtime().block_on(async {
         let folder = TempDir::new().unwrap();
         let (etcd, aspen) = (
@@ -101,8 +114,8 @@ pub(crate) fn watch_1000(plan: &Plan) -> Outcome {
         let (ours, mut heard) = Race::new();
         for _ in 0..CONNECTIONS {
             let shared = client(&aspen);
-            for _ in 0..WATCHERS / CONNECTIONS {
-                tokio::spawn(watch(shared.clone(), from, ours.clone()));
+            for n in 0..WATCHERS / CONNECTIONS {
+                tokio::spawn(watch(shared.clone(), from, limit(n), ours.clone()));
             }
         }
         let (theirs, mut heard_of_etcd) = Race::new();

@@ -92,7 +92,12 @@ fn local(plan: &Plan, settings: Settings, in_flight: usize, base_name: &'static 
         (storage, log)
     });
     let (mut ours, mut base, mut n) = (Series::default(), Series::default(), 0);
+    let mut in_task = Series::default();
     for _ in 0..plan.rounds {
+        // A task shares its thread with the log's task, and `block_on` does not.
+        let (shared, time) = (log.clone(), plan.round_time);
+        let task = runtime.spawn(async move { append(&shared, &batch(), in_flight, time).await });
+        in_task.push(runtime.block_on(task).unwrap().1 * BATCH.0 as f64);
         let events = batch();
         let appended = append(&log, &events, in_flight, plan.round_time);
         let (appends, rate) = runtime.block_on(appended);
@@ -100,7 +105,8 @@ fn local(plan: &Plan, settings: Settings, in_flight: usize, base_name: &'static 
         ours.push(rate * BATCH.0 as f64);
         base.push(write(folder.path(), is_synced, plan.round_time) * BATCH.0 as f64);
     }
-    Outcome { ours, base, base_name, unit: "events/s", n, notes: Vec::new() }
+    let notes = vec![("ours, appended from a task".to_owned(), in_task.median(), "events/s")];
+    Outcome { ours, base, base_name, unit: "events/s", n, notes }
 }
 
 /// Batches of small events that are written and not synced.

@@ -75,12 +75,18 @@ pub(crate) fn unary(plan: &Plan) -> Outcome {
         let _served = serve_echo(&b);
         let peer = a.connect(&PeerAddr::direct(b.entity_id(), b.local_addr())).await.unwrap();
         call_for(&a, peer, plan.round_time / 4).await;
-        let (mut ours, mut base) = (Vec::new(), Series::default());
+        let (mut ours, mut base, mut in_task) = (Vec::new(), Series::default(), Series::default());
         for _ in 0..plan.rounds {
             ours.push(call_for(&a, peer, plan.round_time).await);
             base.push(limits::ping_pong(plan.round_time).await.percentile_us(0.5));
+            // tokio polls the kernel once more before it resumes `block_on` than before a task.
+            let (node, time) = (a.clone(), plan.round_time);
+            let task = tokio::spawn(async move { call_for(&node, peer, time).await });
+            in_task.push(task.await.unwrap().percentile_us(0.5));
         }
-        latency_outcome(ours, base, "bare UDP ping-pong")
+        let mut outcome = latency_outcome(ours, base, "bare UDP ping-pong");
+        outcome.notes.push(("ours, called from a task".to_owned(), in_task.median(), "us"));
+        outcome
     })
 }
 

@@ -89,10 +89,17 @@ pub(super) const STORE: &[Measurement] = &[
 pub(super) const COORDINATION: &[Measurement] = &[
     Measurement {
         name: "watch-1000",
-        about: "from a write to its event at 1,000 watchers, p99",
+        about: "from a write to its event at 1,000 equal watches of four clients, p99",
         goal: Goal::RatioAtMost(0.5),
         needs: &["node", "etcd"],
         run: Run::Code(coordination::watch_1000),
+    },
+    Measurement {
+        name: "watch-1000-apart",
+        about: "the same, with watches that cannot share requests",
+        goal: Goal::RatioAtMost(0.5),
+        needs: &["node", "etcd"],
+        run: Run::Code(coordination::watch_1000_apart),
     },
     Measurement {
         name: "lock",

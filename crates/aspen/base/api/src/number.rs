@@ -72,6 +72,8 @@ pub mod family {
     pub const NIX: u16 = 790;
     /// Volumes, and keys as files.
     pub const VOLUME: u16 = 800;
+    /// The web console.
+    pub const CONSOLE: u16 = 810;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -110,6 +112,7 @@ pub mod family {
             FEDERATION => "the federation service",
             NIX => "the Nix cache",
             VOLUME => "the volume service",
+            CONSOLE => "the console",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

@@ -4,9 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_api::codec::Wire;
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
-use aspen_api::{ApiError, ClusterTicket, Request, RequestId, unreadable_answer};
+use aspen_api::{ApiError, ClusterTicket, Request, RequestId};
 use bytes::Bytes;
 use net_node::{BindError, EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 use net_types::{EntityId, lock};
@@ -16,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::follow::follow_members;
 use crate::judgement::unanswered;
-use crate::requests::Requests;
+use crate::requests::{Requests, decode};
 use crate::routing::Routing;
 
 /// Settings of a client.
@@ -153,7 +152,7 @@ impl Client {
         let left = until.saturating_duration_since(Instant::now());
         let answer = self.requests.routing.call(peer, body, left).await;
         let reply = answer.map_err(|error| unanswered(&error))?.result?;
-        R::Reply::from_newer(reply.0).map_err(|error| unreadable_answer(&error))
+        decode::<R>(reply.0)
     }
 
     /// The mesh node underneath.

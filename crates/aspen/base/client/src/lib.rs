@@ -21,6 +21,7 @@ mod request_ids;
 mod requests;
 mod rotation;
 mod routing;
+mod shared_watches;
 mod store;
 mod ticket;
 mod token_file;

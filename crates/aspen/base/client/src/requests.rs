@@ -27,6 +27,7 @@ use crate::judgement::{Audience, may_have_run};
 use crate::request_ids::RequestIds;
 use crate::rotation::{Failure, Rotation, Step};
 use crate::routing::{Outgoing, Routing};
+use crate::shared_watches::SharedWatches;
 
 /// Time between two looks whether a request was sent.
 const LOOK_AFTER: Duration = Duration::from_millis(50);
@@ -49,6 +50,11 @@ async fn take_turn(
     }
 }
 
+/// Reads the reply to an `R`.
+pub(crate) fn decode<R: Request>(reply: Bytes) -> Result<R::Reply, ApiError> {
+    R::Reply::from_newer(reply).map_err(|error| unreadable_answer(&error))
+}
+
 /// The requests of a client.
 pub(crate) struct Requests {
     pub(crate) routing: Routing,
@@ -59,6 +65,7 @@ pub(crate) struct Requests {
     turns: Semaphore,
     /// The same for requests that wait for something.
     waits: Semaphore,
+    pub(crate) watches: SharedWatches,
     origin: Instant,
 }
 
@@ -89,7 +96,8 @@ impl Requests {
     pub(crate) fn new(routing: Routing, deadline: Duration) -> Self {
         let turns = Semaphore::new(MAX_REQUESTS_PER_CLIENT);
         let waits = Semaphore::new(MAX_WAITS_PER_CLIENT);
-        Self { routing, deadline, ids: Mutex::default(), turns, waits, origin: Instant::now() }
+        let (ids, watches) = Default::default();
+        Self { routing, deadline, ids, turns, waits, watches, origin: Instant::now() }
     }
 
     pub(crate) async fn send<R: Request>(
@@ -97,6 +105,15 @@ impl Requests {
         request: R,
         deadline: Duration,
     ) -> Result<R::Reply, ApiError> {
+        decode::<R>(self.exchange(request, deadline).await?)
+    }
+
+    /// Carries out a request, and returns its encoded reply.
+    pub(crate) async fn exchange<R: Request>(
+        &self,
+        request: R,
+        deadline: Duration,
+    ) -> Result<Bytes, ApiError> {
         request.check()?;
         let (kind, wait) = (request.kind(), Duration::from_millis(request.waits_ms()));
         let does_wait = !wait.is_zero();
@@ -117,8 +134,7 @@ impl Requests {
         let (body, is_single) = (self.routing.frame(&request, id.id), kind == Kind::Once);
         let body = Outgoing { body, does_wait, is_single };
         drop(request);
-        let reply = self.carry_out(kind, id, body, until).await?;
-        R::Reply::from_newer(reply).map_err(|error| unreadable_answer(&error))
+        self.carry_out(kind, id, body, until).await
     }
 
     /// Has the request in `body` answered by some member, in as many attempts as it takes.
@@ -153,7 +169,7 @@ impl Requests {
                 }
                 Attempt::Refused(error) if attempts.may_have_new_id(&error) => {
                     attempts.ids += 1;
-                    self.probe_revision(peer, until).await;
+                    Box::pin(self.probe_revision(peer, until)).await;
                     (id, body) = self.replace_id(id, &body)?;
                     continue;
                 }
@@ -253,12 +269,13 @@ impl Requests {
             }
         };
         tokio::select! {
-            by = better => Failure::Superseded { by },
+            biased;
             // A member that waits for something, or works, says nothing for long. Only its end matters.
             () = sent => {
                 self.routing.silence(peer).await;
                 Failure::Silent
             }
+            by = better => Failure::Superseded { by },
         }
     }
 

@@ -108,6 +108,7 @@ pub(crate) async fn open(
         room: Some(site.room.clone()),
         cache_bytes,
         key: site.blob_key.clone(),
+        runtime: Some(site.pool.clone()),
         ..StorageOptions::default()
     };
     let id = list_id(site.clone());

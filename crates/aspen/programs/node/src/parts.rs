@@ -2,30 +2,24 @@
 //!
 //! Invariant: a part that runs needs only parts that started before it.
 
-use std::io;
+mod member;
+mod network;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::ClusterTicket;
 use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
-use aspen_cluster::disk::{Disk, FolderLock, FsDisk, MemoryDisk, Room, is_full};
-use aspen_cluster::{
-    BackupRows, ClusterConfig, ClusterNode, ClusterServices, MeshTransport, Refused, RequestServer,
-    core_services,
-};
+use aspen_cluster::{ClusterNode, ClusterServices, RequestServer, core_services};
 use aspen_door::{HttpDoor, Opening, PartDoor, WebPart};
 use aspen_kv::Intercepted;
-use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables, TokenPolicy};
-use net_backup::Rebuild;
+use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
 use net_blobs::{BlobKey, Blobs};
 use net_detect::Watch;
 use net_door::Doors;
 use net_host::Host;
-use net_node::{
-    BindError, EntityKeypair, MeshConfig, MeshNode, PeerAddr, StopSignals, set_wall_clock,
-};
+use net_node::{MeshNode, PeerAddr, StopSignals, set_wall_clock};
 use net_portmap::PortMap;
 use prometheus::core::Collector;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -36,17 +30,19 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::address::{reachable, route_out};
 use crate::host::{self, Clients};
 use crate::http::{self, HttpSettings};
-use crate::identity::{Identity, random};
+use crate::identity::Identity;
 use crate::invitations::Invitations;
 use crate::machine::{self, Machines};
 use crate::members::{Guard, Member};
 use crate::protected::Protected;
 use crate::restore;
 use crate::run_error::RunError;
-use crate::settings::{Settings, SettingsError, StorageBackend};
+use crate::settings::{Settings, SettingsError};
 use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
-use crate::ticket_file::TicketFile;
 use crate::{certificates, joining, maintenance};
+pub(crate) use member::ensure_readable;
+use member::{NodeDisk, form, open_folder, say_what_it_is_in, start_node};
+use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
@@ -57,9 +53,6 @@ const HAND_OVER: Duration = Duration::from_secs(5);
 
 /// Open files that are asked for.
 const MAX_OPEN_FILES: u64 = 1 << 20;
-
-/// Time for another process with this node's identity to answer.
-const ANSWER: Duration = Duration::from_secs(1);
 
 /// A running node.
 pub(crate) struct Parts {
@@ -281,122 +274,6 @@ fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
     node.is_voter && !node.is_leader
 }
 
-/// Refuses a data folder of an older version, and changes nothing.
-pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
-    match aspen_cluster::has_older_rows(folder) || net_redex::has_older_logs(folder) {
-        true => Err(RunError::OlderFolder { path: folder.display().to_string() }),
-        false => Ok(()),
-    }
-}
-
-/// Locks the data folder, and reads or creates the node's identity.
-fn open_folder(
-    settings: &Settings,
-    rebuild: Option<&Rebuild>,
-) -> Result<(FsDisk, Identity), RunError> {
-    let folder = &settings.data_dir;
-    let path = || folder.display().to_string();
-    if settings.is_existing {
-        Identity::ensure_exists(folder)?;
-    }
-    ensure_readable(folder)?;
-    let disk = FsDisk::open(folder).map_err(|source| RunError::Folder { path: path(), source })?;
-    let lock =
-        FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
-    // Work on the disk that has begun may outlive the node, but not the process.
-    std::mem::forget(lock);
-    rebuild.map_or(Ok(()), Rebuild::begin)?;
-    let joins = settings.ticket.is_some() || !settings.peers.is_empty();
-    let mut identity = Identity::load(folder, settings, joins)?;
-    if let Some(rebuild) = rebuild {
-        identity.inherit(folder, rebuild.first_secret()?)?;
-    }
-    Ok((disk, identity))
-}
-
-/// Opens the port that is asked for; if none is, the one by which the other members know this node.
-/// If that is taken, perhaps by a copy of this node, whose two votes would count, nothing is opened.
-fn bind(
-    known: Option<SocketAddr>,
-    identity: &Identity,
-    settings: &Settings,
-) -> Result<MeshNode, RunError> {
-    // Elsewhere a caller without a token may do everything.
-    let guest_services = host::guest_services(settings.tokens.is_required);
-    let asked = settings.bind;
-    let open = |addr| {
-        let config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
-        MeshNode::bind(MeshConfig { discovers: true, guest_services, ..config })
-    };
-    let Some(known) = known.filter(|_| asked.port() == 0) else { return Ok(open(asked)?) };
-    open(SocketAddr::new(asked.ip(), known.port())).map_err(|error| match &error {
-        BindError::Socket { source, .. } if source.kind() == io::ErrorKind::AddrInUse => {
-            RunError::KnownPort(error)
-        }
-        _ => RunError::Bind(error),
-    })
-}
-
-/// Refuses to be a second process of a cluster of one. Larger clusters have members who notice it.
-async fn ensure_only(
-    node: &ClusterNode,
-    identity: &Identity,
-    moved_from: Option<SocketAddr>,
-    own: SocketAddr,
-) -> Result<(), RunError> {
-    let Some(known) = moved_from.filter(|_| node.cluster_state().nodes.len() == 1) else {
-        return Ok(());
-    };
-    if !answers_at(known, identity).await {
-        return Ok(());
-    }
-    node.shutdown().await;
-    let node = identity.member_id;
-    let text = format!(
-        "node {node} runs at {known}; a second process with its identity, at {own}, is refused"
-    );
-    Err(RunError::Refused { node, why: Refused::Copied(text) })
-}
-
-/// Whether a process with this identity answers at an address. It is asked under another identity, so
-/// that its sessions stay as they are.
-async fn answers_at(addr: SocketAddr, identity: &Identity) -> bool {
-    let any = match addr {
-        SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        SocketAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-    };
-    let asker = EntityKeypair::from_seed(random());
-    let config = MeshConfig::new(asker, identity.secrets.clone(), SocketAddr::new(any, 0));
-    let Ok(mesh) = MeshNode::bind(config) else { return false };
-    let peer = PeerAddr::direct(identity.keypair.entity_id(), addr);
-    let answer = tokio::time::timeout(ANSWER, mesh.connect(&peer)).await;
-    mesh.shutdown().await;
-    matches!(answer, Ok(Ok(_)))
-}
-
-/// Notes under which address others know this node, once they do.
-fn keep_address(
-    folder: &Path,
-    node: &ClusterNode,
-    known: Option<SocketAddr>,
-    own: SocketAddr,
-) -> Result<Option<JoinHandle<()>>, RunError> {
-    let Some(old) = known else {
-        Identity::keep_address(folder, own)?;
-        return Ok(None);
-    };
-    if old == own {
-        return Ok(None);
-    }
-    let (node, folder) = (node.clone(), folder.to_path_buf());
-    Ok(Some(tokio::spawn(async move {
-        node.announce_move(old).await;
-        if let Err(error) = Identity::keep_address(&folder, own) {
-            tracing::warn!(%error, "cannot store the new address; retrying");
-        }
-    })))
-}
-
 /// The node as its systems see it.
 fn site(
     settings: &Settings,
@@ -506,140 +383,4 @@ fn charted(node: &ClusterNode, server: &RequestServer, host: &Host) -> Vec<Box<d
     all.retain(|it| it.desc().iter().any(|desc| desc.fq_name.contains("aspen_jobs")));
     all.extend([node.collector(), server.collector(), host.blobs().collector()]);
     all
-}
-
-/// What a node finds on disks.
-struct NodeDisk {
-    disk: FsDisk,
-    /// Whether a node has run with it.
-    has_run: bool,
-    backup: Option<BackupRows>,
-    /// The ticket of an invitation whose node is no member yet.
-    invited: Option<ClusterTicket>,
-}
-
-/// Makes a node the first member of its cluster.
-async fn form(node: &ClusterNode, site: &Site, rebuild: Option<&Rebuild>) -> Result<(), RunError> {
-    if !node.is_initialized() {
-        node.init().await.map_err(RunError::Init)?;
-    }
-    if let Some(rebuild) = rebuild {
-        restore::adopt_rows(site, rebuild).await?;
-    }
-    // Before the first request, so that each backup has the key of the root token.
-    node.record_token_keys().await.map_err(RunError::Service)?;
-    Ok(Identity::formed(&site.folder)?)
-}
-
-async fn start_node(
-    settings: &Settings,
-    identity: &Identity,
-    (machines, guard): (&Machines, &Arc<Guard>),
-    mesh: &MeshNode,
-    addr: PeerAddr,
-    NodeDisk { disk, has_run, backup, invited }: NodeDisk,
-) -> Result<ClusterNode, RunError> {
-    let (disk, has_run): (Arc<dyn Disk>, bool) = match settings.storage_backend {
-        StorageBackend::Disk => (Arc::new(disk), has_run),
-        StorageBackend::Inmemory => (Arc::new(MemoryDisk::new()), false),
-    };
-    let (asked, callers, guests) = (mesh.clone(), mesh.clone(), mesh.clone());
-    let answers_guests = settings.tokens.is_required;
-    let config = ClusterConfig {
-        mesh_secrets: Some(Arc::new(move || asked.secrets())),
-        lacks_new_secret: Arc::new(move |caller| callers.lacks_new_secret(caller)),
-        is_guest: Arc::new(move |caller| answers_guests && guests.is_guest(caller)),
-        inviters: invited.map(|ticket| ticket.mesh.peers).unwrap_or_default(),
-        timing: settings.timing,
-        top_level: settings.top_level,
-        history: settings.history,
-        backup,
-        authorizer: settings.tokens.authorizer(),
-        room: match settings.tokens.policy() {
-            TokenPolicy::Ignored => Room::default(),
-            TokenPolicy::Optional | TokenPolicy::Required => {
-                Room::with_shares(settings.data_dir.clone())
-            }
-        },
-        has_run,
-        machine_of: machines.names(),
-        member_guard: Some(guard.clone()),
-        ..ClusterConfig::new(identity.member_id, addr, disk)
-    };
-    let transport = Arc::new(MeshTransport::new(mesh.clone()));
-    let node = identity.member_id;
-    let started = ClusterNode::start(config, transport).await;
-    started.map_err(|source| RunError::Start { node, source })
-}
-
-/// Tells the mesh where the peers are that the settings name.
-fn introduce_peers(settings: &Settings, mesh: &MeshNode) {
-    let own = mesh.entity_id();
-    let from_ticket = settings.ticket.iter().flat_map(|ticket| ticket.peers());
-    from_ticket.filter(|peer| peer.entity_id != own).for_each(|peer| mesh.add_peer(peer.clone()));
-    for (entity, place) in settings.peers.iter().filter(|(entity, _)| *entity != own) {
-        mesh.add_peer_at(*entity, place.clone());
-    }
-}
-
-/// Writes the ticket now, and again whenever the members or the mesh secret change.
-fn keep_ticket(
-    folder: &Path,
-    shared: Option<PathBuf>,
-    node: &ClusterNode,
-    mesh: &MeshNode,
-) -> Result<JoinHandle<()>, RunError> {
-    let mut file = TicketFile::new(folder).shared_in(shared);
-    match file.update(node) {
-        Ok(()) => tracing::info!(path = %file.path().display(), "ticket written"),
-        // A full disk keeps no node from its start. The last ticket is there.
-        Err(error) if is_full(&error) && file.path().exists() => {
-            tracing::warn!(%error, "cannot write the ticket file");
-        }
-        Err(error) => return Err(RunError::Ticket(error)),
-    }
-    let (mut members, mut secrets) = (node.watch_members(), mesh.watch_secrets());
-    let node = node.clone();
-    Ok(tokio::spawn(async move {
-        loop {
-            let goes_on = tokio::select! {
-                goes_on = members.changed() => goes_on,
-                changed = secrets.changed() => changed.is_ok(),
-            };
-            if !goes_on {
-                return;
-            }
-            if let Err(error) = file.update(&node) {
-                tracing::warn!(%error, "cannot write the ticket file");
-            }
-        }
-    }))
-}
-
-/// Says what a new or waiting node is waiting for, and what to do if that was not meant.
-fn say_what_it_is_in(node: &ClusterNode, folder: &Path, is_new_cluster: bool) {
-    if !node.is_initialized() {
-        tracing::info!(
-            "waiting to be added: aspen-cli cluster add-learner --node-id {} --addr '{}'",
-            node.member_id(),
-            addr_json(node)
-        );
-        tracing::info!(
-            "or, to make it a cluster of its own: aspen-cli --ticket '{}' cluster init",
-            TicketFile::new(folder).path().display()
-        );
-    } else if is_new_cluster && std::env::var_os("ASPEN_TICKET").is_some_and(|t| !t.is_empty()) {
-        tracing::warn!(
-            "this node has begun a cluster of its own: ASPEN_TICKET is read by aspen-cli alone. To \
-             join that cluster instead, start a node on an empty folder with --ticket \
-             \"$ASPEN_TICKET\""
-        );
-    }
-}
-
-fn addr_json(node: &ClusterNode) -> String {
-    let addr = node.info().addr;
-    let addrs: Vec<_> =
-        addr.addrs.iter().map(|ip| serde_json::json!({ "Ip": ip.to_string() })).collect();
-    serde_json::json!({ "id": addr.entity_id.to_string(), "addrs": addrs }).to_string()
 }

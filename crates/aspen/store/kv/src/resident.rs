@@ -5,7 +5,7 @@
 //! it. Nothing but time depends on the answer.
 
 use aspen_api::kv::{
-    CompareTarget, Lifetime, ReadKey, Transact, TransactionOperation, WriteOperation,
+    BatchRead, CompareTarget, Lifetime, ReadKey, Transact, TransactionOperation, WriteOperation,
 };
 
 use crate::dedup::has_written_lately;
@@ -14,6 +14,10 @@ use crate::limits::REMOVED_ROW_BYTES;
 use crate::shares::Owner;
 use crate::versions::Deadline;
 use crate::{Command, Header, Proposal, ReadTables, TableId, View};
+
+/// Keys of a batch that is read at once, and bytes of their rows: about a tenth of a millisecond.
+const QUICK_READ_KEYS: usize = 32;
+const QUICK_READ_BYTES: usize = 256 << 10;
 
 /// What applying an entry costs, counted in small keys at about 5 us each; `None` if it may read a medium or
 /// takes long in any case.
@@ -70,7 +74,7 @@ fn transaction_cost<T: ReadTables>(
     compared.chain(steps).try_fold(0, |cost, touched| {
         let (key, more) = touched?;
         let found = resident(tables, key.as_bytes())?;
-        let is_plain = |found: ItemMeta| {
+        let is_plain = |(found, _): (ItemMeta, usize)| {
             found.lease_id.is_none()
                 && found
                     .expires_at_ms
@@ -94,18 +98,33 @@ fn has_usage<T: ReadTables>(tables: &T, owner: Owner) -> bool {
     [owner, Owner::ALL].iter().all(|owner| tables.is_resident(TableId::Shares, &owner.key()))
 }
 
-/// What memory knows of the newest value of a key; `None` if a medium knows more.
-fn resident<T: ReadTables>(tables: &T, key: &[u8]) -> Option<Option<ItemMeta>> {
+/// The newest value of a key and the bytes of its row; `None` if that takes a read of the medium.
+fn resident<T: ReadTables>(tables: &T, key: &[u8]) -> Option<Option<(ItemMeta, usize)>> {
     if !tables.is_resident(TableId::Live, key) {
         return None;
     }
     let Some(row) = tables.get(TableId::Live, key).ok()? else { return Some(None) };
-    ItemMeta::split(row.as_ref(), TableId::Live).ok().map(|(meta, _)| Some(meta))
+    ItemMeta::split(row.as_ref(), TableId::Live)
+        .ok()
+        .map(|(meta, _)| Some((meta, row.as_ref().len())))
 }
 
 impl<T: ReadTables> View<'_, T> {
     /// Whether reading a key takes memory alone.
     pub(crate) fn is_read_quick(&self, request: &ReadKey) -> bool {
+        request.revision.is_none() && self.resident_bytes(request.key.as_bytes()).is_some()
+    }
+
+    /// Whether a batch is small and takes memory alone. Transactions over tables read each row in a batch.
+    pub(crate) fn is_batch_quick(&self, request: &BatchRead) -> bool {
+        let bytes = request.keys.iter().map(|key| self.resident_bytes(key.as_bytes()));
+        request.revision.is_none()
+            && request.keys.len() <= QUICK_READ_KEYS
+            && bytes.sum::<Option<usize>>().is_some_and(|bytes| bytes <= QUICK_READ_BYTES)
+    }
+
+    /// The bytes that a read of a key copies; `None` if it may read the medium.
+    fn resident_bytes(&self, key: &[u8]) -> Option<usize> {
         let is_living = |meta: ItemMeta| match meta.deadline() {
             Deadline::NONE => true,
             // Which revision ended a value is looked up while it waits for its removal.
@@ -114,7 +133,7 @@ impl<T: ReadTables> View<'_, T> {
                 lease_id.is_none_or(|id| self.tables.is_resident(TableId::Leases, &lease_key(id)))
             }
         };
-        let found = resident(self.tables, request.key.as_bytes());
-        request.revision.is_none() && found.is_some_and(|found| found.is_none_or(is_living))
+        resident(self.tables, key)?
+            .map_or(Some(0), |(meta, bytes)| is_living(meta).then_some(bytes))
     }
 }

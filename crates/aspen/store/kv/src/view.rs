@@ -88,7 +88,7 @@ queries! {
     /// Reads of keys.
     key_queries {
         ReadKey => read [is_read_quick],
-        BatchRead => batch_read,
+        BatchRead => batch_read [is_batch_quick],
         ScanKeys => scan continues_at,
         CountKeys => count continues_at,
         HashKeys => hash continues_at,

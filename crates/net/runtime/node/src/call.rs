@@ -102,7 +102,8 @@ impl MeshNode {
         options: CallOptions,
     ) -> Result<RpcReply, RpcError> {
         let started = match self.start(peer, service, &body, &options) {
-            Ok(None) => self.connect_and_start(peer, service, &body, options).await,
+            // Boxed, so that calls with a session do not carry this large future.
+            Ok(None) => Box::pin(self.connect_and_start(peer, service, &body, options)).await,
             Ok(Some(started)) => Ok(started),
             Err(error) => Err(error),
         };

@@ -11,6 +11,7 @@ use net_reconcile::{Audit, Reconciler, Running};
 use net_types::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
 
 use crate::blobs::Blobs;
 use crate::encryption::Encrypt;
@@ -85,6 +86,8 @@ pub struct StorageOptions {
     pub reconciler: Reconciler,
     /// Notes what callers delete, and their policies.
     pub audit: Audit,
+    /// Runs requests and background work. By default the runtime of the node.
+    pub runtime: Option<Handle>,
 }
 
 impl Default for StorageOptions {
@@ -103,6 +106,7 @@ impl Default for StorageOptions {
             is_steady: true,
             key: None,
             audit: Audit::default(),
+            runtime: None,
             reconciler: Reconciler::default(),
         }
     }
@@ -132,9 +136,11 @@ impl BlobStorage {
         let (roster, store) = opened.map_err(|error| {
             BlobError::Storage(format!("cannot open the blobs in {}: {error}", folder.display()))
         })?;
+        let runtime = options.runtime.clone();
+        let _context = runtime.as_ref().map(Handle::enter);
         let peers = Arc::new(Peers::new(node, store, roster, options));
         let holding = peers.clone();
-        let storage = node.service(STORAGE).server_stream(
+        let storage = node.service(STORAGE).on(runtime.clone()).server_stream(
             HOLD,
             move |context: CallContext, hold: StoreCopy, steps: RpcSender<BlobResult<Step>>| {
                 let (peers, copied) = (holding.clone(), AtomicU64::new(0));
@@ -147,7 +153,7 @@ impl BlobStorage {
                 }
             },
         );
-        let others = placing(local(node.service(BLOBS), &peers), &peers);
+        let others = placing(local(node.service(BLOBS).on(runtime.clone()), &peers), &peers);
         let others =
             managing(routed(others, &peers), &peers).unlisted().start().map_err(refused)?;
         let served = Mutex::new(vec![storage.start().map_err(refused)?, others]);

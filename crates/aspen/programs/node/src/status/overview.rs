@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aspen_api::ApiError;
 use aspen_api::cluster::ClusterMember;
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::status::ClusterStatus;
+use aspen_api::{ApiError, family};
 use aspen_backup::ListBackupSchedules;
 use aspen_backup::limits::{MAX_BACKUP_SCHEDULES, MAX_TEXT_BYTES};
 use aspen_console::limits::{MAX_BACKUP_TEXT_BYTES, MAX_DRAWN_MEMBERS, MAX_SHOWN_BACKUPS};
 use aspen_console::{
-    BackupStatus, Backups, FAMILY, GetMemberReport, GetOverview, MemberReport, Overview, RoundTrip,
+    BackupStatus, Backups, GetMemberReport, GetOverview, MemberReport, Overview, RoundTrip,
 };
 use aspen_part::Site;
 use net_health::Verdict;
@@ -172,7 +172,7 @@ impl ConsoleService {
 
 impl Service for ConsoleService {
     fn family(&self) -> Family {
-        Family { number: FAMILY, name: "console", tier: Tier::Native }
+        Family { number: family::CONSOLE, name: "console", tier: Tier::Native }
     }
 
     fn routes(self: Arc<Self>) -> Routes {

@@ -4,6 +4,8 @@
 //! are none to send. While writes flow, entries that can carry the commit point follow soon, so an
 //! append without entries is held back for up to [`COMMIT_HOLD`]. When a later append succeeds,
 //! the earlier one counts as a success too: it asked for less.
+//! After a lone write the commit point leaves at once, for the watchers of that follower. So it does for a
+//! while after a hold that no entries ended: writers at a follower wait for it before their next write.
 //!
 //! An append that overtakes the one before it on the way finds its predecessor missing. openraft
 //! would take that for a follower that has lost entries; here it counts as a failed call, after
@@ -21,6 +23,7 @@ use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
 };
+use tokio::time::Instant;
 
 use crate::limits::MAX_PIPELINED_APPENDS;
 use crate::types::{LogId, Types};
@@ -28,6 +31,32 @@ use crate::types::{LogId, Types};
 /// Longest time that a commit point waits for entries to ride on. Followers show writes this much
 /// later when none follow.
 const COMMIT_HOLD: Duration = Duration::from_millis(5);
+
+/// Commit points that leave at once after a hold in vain.
+const UNHELD_COMMITS: u32 = 32;
+
+/// Predicts whether entries follow a commit point soon.
+#[derive(Default)]
+struct Flow {
+    last_entries: Option<Instant>,
+    /// Whether the last two appends with entries came within [`COMMIT_HOLD`].
+    is_dense: bool,
+    /// The rest of [`UNHELD_COMMITS`].
+    unheld: u32,
+}
+
+impl Flow {
+    fn note_entries(&mut self, now: Instant) {
+        self.is_dense = self.last_entries.replace(now).is_some_and(|last| now < last + COMMIT_HOLD);
+    }
+
+    /// Counts a commit point, and says whether it waits for entries.
+    fn holds(&mut self) -> bool {
+        let is_held = self.is_dense && self.unheld == 0;
+        self.unheld = self.unheld.saturating_sub(1);
+        is_held
+    }
+}
 
 /// Why an append has no answer.
 pub(super) type RpcError = RPCError<Types>;
@@ -52,7 +81,7 @@ pub(super) struct Pipeline<S, F> {
     held: Option<(AppendEntriesRequest<Types>, Pin<Box<tokio::time::Sleep>>)>,
     calls: FuturesOrdered<BoxFuture<'static, AppendResults>>,
     ready: VecDeque<AppendResult>,
-    has_sent: bool,
+    flow: Flow,
     /// Whether the follower has confirmed an append of this stream; each later one continues it.
     has_matched: bool,
     is_over: bool,
@@ -72,15 +101,16 @@ where
             held: None,
             calls: FuturesOrdered::new(),
             ready: VecDeque::new(),
-            has_sent: false,
+            flow: Flow::default(),
             has_matched: false,
             is_over: false,
         }
     }
 
     fn take(&mut self, rpc: AppendEntriesRequest<Types>) {
-        // The first append of a stream is a probe or a heartbeat, for which openraft waits.
-        if rpc.entries.is_empty() && self.has_sent && self.held.is_none() {
+        if !rpc.entries.is_empty() {
+            self.flow.note_entries(Instant::now());
+        } else if self.held.is_none() && self.flow.holds() {
             self.held = Some((rpc, Box::pin(tokio::time::sleep(COMMIT_HOLD))));
             return;
         }
@@ -88,7 +118,6 @@ where
     }
 
     fn send(&mut self, rpc: AppendEntriesRequest<Types>) {
-        self.has_sent = true;
         let held = self.held.take().map(|(held, _)| held.prev_log_id);
         let previous = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id()).or(previous);
@@ -114,6 +143,7 @@ where
             None => false,
         };
         if is_due && let Some((rpc, _)) = self.held.take() {
+            self.flow.unheld = UNHELD_COMMITS;
             self.send(rpc);
         }
     }
@@ -234,17 +264,34 @@ mod tests {
         };
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_commit_point_rides_on_entries_or_goes_alone_after_its_hold() {
-        let empty = |index| AppendEntriesRequest { entries: vec![], ..append_after(index) };
-        let lens = Mutex::new(Vec::new());
+    /// Sends appends after pauses in milliseconds. Returns the time and the entries of each call.
+    async fn calls(input: Vec<(u64, bool)>) -> Vec<(u128, usize)> {
+        let (calls, begun, count) = (Mutex::new(Vec::new()), Instant::now(), input.len());
         let append = |rpc: AppendEntriesRequest<Types>| {
-            lens.lock().unwrap().push(rpc.entries.len());
+            calls.lock().unwrap().push((begun.elapsed().as_millis(), rpc.entries.len()));
             std::future::ready(Ok(AppendEntriesResponse::Success))
         };
-        let input = [append_after(1), empty(2), append_after(2), empty(3)];
-        let answers: Vec<_> = Pipeline::new(append, stream::iter(input)).collect().await;
-        assert_eq!(answers.len(), 4, "each is answered");
-        assert_eq!(*lens.lock().unwrap(), [1, 1, 0], "the first commit point rode along");
+        let input = stream::iter(input).then(|(pause, has_entry)| async move {
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            let mut rpc = append_after(1);
+            rpc.entries.truncate(has_entry.into());
+            rpc
+        });
+        assert_eq!(Pipeline::new(append, Box::pin(input)).count().await, count, "each is answered");
+        calls.into_inner().unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_commit_point_of_a_lone_write_leaves_at_once() {
+        let sent = calls(vec![(1, true), (20, true), (1, false), (20, true)]).await;
+        assert_eq!(sent, [(1, 1), (21, 1), (22, 0), (42, 1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_points_ride_on_entries_until_a_hold_is_in_vain() {
+        let burst = [(20, true), (1, true), (1, false), (1, true), (1, false)];
+        let sent = calls(burst.repeat(2)).await;
+        assert_eq!(sent[..4], [(20, 1), (21, 1), (23, 1), (29, 0)]);
+        assert_eq!(sent[4..], [(44, 1), (45, 1), (46, 0), (47, 1), (48, 0)]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use aspen_api::kv::{Lifetime, Order, ReadKey, WriteOperation};
+use aspen_api::kv::{BatchRead, Consistency, Lifetime, Order, ReadKey, WriteOperation};
 use aspen_api::lease::LeaseGrant;
 use aspen_api::{ClientId, LeaseId, RequestId, Revision};
 use aspen_kv::{
@@ -99,4 +99,13 @@ fn a_read_waits_apart_for_a_lease_that_is_not_in_memory() {
     let is_quick = |k| ReadKey::newest(key(k)).is_quick(&View::open(&cold, 0).unwrap());
     assert_eq!(["plain", "leased", "absent"].map(is_quick), [true, false, true]);
     assert!(ReadKey::newest(key("leased")).is_quick(&store.view()));
+    let is_batch_quick = |keys: &[&str], revision| {
+        let keys = keys.iter().map(|name| key(name)).collect();
+        BatchRead { keys, consistency: Consistency::Stale, revision }
+            .is_quick(&View::open(&cold, 0).unwrap())
+    };
+    assert!(is_batch_quick(&["plain", "absent"], None));
+    assert!(!is_batch_quick(&["plain", "leased"], None));
+    assert!(!is_batch_quick(&["plain"; 100], None));
+    assert!(!is_batch_quick(&["plain"], Some(store.header().applied_revision)));
 }

@@ -3,13 +3,10 @@
 pub mod limits;
 mod overview;
 
-use aspen_api::{Kind, Needs, SecretText, record, request};
+use aspen_api::{Kind, Needs, SecretText, family, record, request};
 pub use overview::{
     BackupStatus, Backups, History, MemberReport, Overview, Point, RoundTrip, Timeline,
 };
-
-/// The family of these requests.
-pub const FAMILY: u16 = 810;
 
 record! {
     /// The answer to [`CreateConsoleLink`].
@@ -26,7 +23,7 @@ record! {
 request! {
     /// Asks a member for a link that logs a browser in with the caller's token, once.
     pub struct CreateConsoleLink {}
-    number: FAMILY, 0;
+    number: family::CONSOLE, 0;
     reply: ConsoleLink;
     kind: |_| Kind::Node;
     needs: |_| Needs::AnyToken;
@@ -36,7 +33,7 @@ request! {
         /// Whether the answer names backups, locks, queues, services, plugins and jobs.
         pub has_names: bool,
     }
-    number: FAMILY, 1;
+    number: family::CONSOLE, 1;
     reply: Overview;
     kind: |_| Kind::Local;
     needs: |it| match it.has_names {
@@ -46,7 +43,7 @@ request! {
 
     /// Asks a member for its zone, its round trips and its history.
     pub struct GetMemberReport {}
-    number: FAMILY, 2;
+    number: family::CONSOLE, 2;
     reply: MemberReport;
     kind: |_| Kind::Local;
     needs: |_| Needs::AnyToken;

@@ -12,6 +12,8 @@ use net_rpc::{
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 use super::codec::{decode_request, encode};
 use super::context::CallContext;
@@ -38,6 +40,7 @@ pub struct Service {
     name: String,
     callers: Callers,
     is_listed: bool,
+    runtime: Option<Handle>,
     methods: Vec<Draft>,
     /// By the whole names of the methods.
     descriptions: BTreeMap<String, Description>,
@@ -58,6 +61,7 @@ impl MeshNode {
             name: name.to_owned(),
             callers: Callers::ALL,
             is_listed: true,
+            runtime: None,
             methods,
             descriptions: BTreeMap::new(),
         }
@@ -83,6 +87,27 @@ async fn leave_turn(body: &Bytes) {
     }
 }
 
+/// Runs each call as a task of a runtime. The task ends with its call.
+fn spawned_on(runtime: Handle, handler: Arc<dyn RpcHandler>) -> Arc<dyn RpcHandler> {
+    Arc::new(move |context: RpcContext, body: Bytes| {
+        let mut task = JoinSet::new();
+        match handler.handle(context, body) {
+            HandlerFuture::Later(work) => task.spawn_on(work, &runtime),
+            ready @ HandlerFuture::Ready(_) => return ready,
+        };
+        HandlerFuture::later(async move {
+            match task.join_next().await {
+                Some(Ok(answer)) => answer,
+                // The node counts the panic, and fails this call alone.
+                Some(Err(error)) if error.is_panic() => {
+                    std::panic::resume_unwind(error.into_panic())
+                }
+                Some(Err(_)) | None => Err(RpcFailure::stopping()),
+            }
+        })
+    })
+}
+
 /// The server's end of a call.
 fn end_of(shared: &Weak<Shared>, context: &RpcContext, watched: &Watched) -> Option<End> {
     let traffic = watched.traffic.clone()?;
@@ -99,6 +124,13 @@ impl Service {
     /// Tells the mesh nothing of the service: only clients that know this node find it. All of them may call.
     pub fn unlisted(self) -> Self {
         Self { is_listed: false, ..self }
+    }
+
+    /// Runs the handlers on another runtime, with the decoding of requests and the encoding of responses. Each
+    /// call then changes threads twice, and large messages delay no other service. `None` is the node's
+    /// runtime.
+    pub fn on(self, runtime: Option<Handle>) -> Self {
+        Self { runtime, ..self }
     }
 
     /// Announces the version and the schemas of one of the methods.
@@ -217,13 +249,16 @@ impl Service {
     /// Answers calls from now on, and tells the mesh: clients that know no node of the service find this one
     /// within a second or two. Fails as a whole, and serves none of the methods then.
     pub fn start(self) -> Result<Served, ServeError> {
-        let Self { node, callers, is_listed, methods, mut descriptions, .. } = self;
+        let Self { node, callers, is_listed, runtime, methods, mut descriptions, .. } = self;
         let mut handles = Vec::new();
         for draft in methods {
             let name = draft.name?;
             let description = descriptions.remove(name.as_str());
             let method = Arc::new(Method::new(&node.shared.watch, true, name.clone()));
-            let handler = (draft.handler)(method);
+            let mut handler = (draft.handler)(method);
+            if let Some(runtime) = &runtime {
+                handler = spawned_on(runtime.clone(), handler);
+            }
             let handle = match is_listed {
                 true => node.offer_as(name, draft.shape, callers.clone(), handler)?,
                 false => node.serve_as(name, draft.shape, handler)?,

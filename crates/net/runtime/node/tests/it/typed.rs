@@ -465,3 +465,38 @@ async fn a_service_starts_as_a_whole_or_not_at_all() {
     assert!(again.is_ok(), "the first method of the service that failed is free");
     assert!(a.service("Greeter").unary("hello", greet).start().is_err());
 }
+
+#[tokio::test]
+async fn a_service_on_another_runtime_answers_there_and_ends_with_its_callers() {
+    let mut pool = tokio::runtime::Builder::new_multi_thread();
+    let pool = pool.worker_threads(1).thread_name("elsewhere").enable_all().build().unwrap();
+    let (own, (running, mut handlers)) = (node(1, "mesh"), mpsc::unbounded_channel());
+    let wait = move |_, (): ()| {
+        let (alive, ended) = tokio::sync::oneshot::channel::<()>();
+        running.send(ended).unwrap();
+        async move {
+            let _alive = alive;
+            std::future::pending::<Result<(), RpcFailure>>().await
+        }
+    };
+    let _served = own
+        .service("far")
+        .on(Some(pool.handle().clone()))
+        .unary("thread", async |_, fails: bool| {
+            assert!(!fails);
+            Ok(std::thread::current().name().unwrap().to_owned())
+        })
+        .unary("wait", wait)
+        .start()
+        .unwrap();
+    let client = own.client("far").at(own.node_id());
+    let failed = client.call::<_, String>("thread", &true).await.unwrap_err();
+    assert!(matches!(failed, RpcError::ServerError { status: Status::INTERNAL, .. }), "{failed}");
+    assert_eq!(client.call::<_, String>("thread", &false).await.unwrap(), "elsewhere");
+    let ended = tokio::select! {
+        answer = client.call::<_, ()>("wait", &()) => panic!("{answer:?}"),
+        ended = handlers.recv() => ended.unwrap(),
+    };
+    tokio::time::timeout(PATIENCE, ended).await.unwrap().unwrap_err();
+    pool.shutdown_background();
+}

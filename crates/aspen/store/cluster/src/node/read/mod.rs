@@ -71,11 +71,8 @@ impl Reader {
             Consistency::Lease if self.lease_holds().await? => Ok(()),
             Consistency::Lease | Consistency::Linearizable => {
                 let (consensus, voter_probe) = (self.consensus.clone(), self.voter_probe.clone());
-                self.barrier
-                    .wait(&self.consensus.runtime, move || {
-                        confirm(consensus.clone(), voter_probe.clone())
-                    })
-                    .await
+                let confirm = move || confirm(consensus.clone(), voter_probe.clone());
+                Box::pin(self.barrier.wait(&self.consensus.runtime, confirm)).await
             }
         }
     }
@@ -91,7 +88,7 @@ impl Reader {
             tokio::task::coop::consume_budget().await;
             return Ok(true);
         }
-        match self.consensus.raft.ensure_linearizable(ReadPolicy::LeaseRead).await {
+        match Box::pin(self.consensus.raft.ensure_linearizable(ReadPolicy::LeaseRead)).await {
             Ok(_) => Ok(true),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Ok(false),
             Err(error) => Err(of_read(&error)),

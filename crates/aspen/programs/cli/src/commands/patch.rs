@@ -150,6 +150,9 @@ struct MergeArguments {
     /// Fail unless the patch is still at this commit.
     #[arg(long, value_name = "ID")]
     commit: Option<String>,
+    /// Fail unless the patch still has this base.
+    #[arg(long, value_name = "BRANCH")]
+    base: Option<Branch>,
     /// Delete the branch of the patch in the cluster, unless it is protected or the default branch.
     #[arg(long)]
     delete_branch: bool,
@@ -157,7 +160,7 @@ struct MergeArguments {
 
 fn parse_place(text: &str) -> Result<FileLine, &'static str> {
     let place = text.rsplit_once(':').and_then(|(path, line)| {
-        Some(FileLine { path: path.to_owned(), line: line.parse().ok()? })
+        Some(FileLine { path: path.to_owned(), line: line.parse().ok()?, commit: None })
     });
     place.ok_or("write a file and a line, such as src/main.rs:42")
 }
@@ -170,7 +173,13 @@ impl MergeArguments {
             _ => Strategy::Merge,
         };
         let (commit, message) = (self.commit, self.message.map(text_of).transpose()?);
-        Ok(Step::Merge { strategy, commit, message, should_delete_branch: self.delete_branch })
+        Ok(Step::Merge {
+            strategy,
+            commit,
+            message,
+            should_delete_branch: self.delete_branch,
+            base: self.base,
+        })
     }
 }
 

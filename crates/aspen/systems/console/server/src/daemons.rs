@@ -133,13 +133,14 @@ async fn show(visit: Visit) -> PageResult {
         ("Output", address(&name, ""), output.is_some()),
         ("Recent messages", address(&name, "messages"), output.is_none()),
     ];
+    let is_live = !events.as_ref().is_ok_and(|it| it.is_cut);
     let fields = [("name", name.as_bytes())];
-    let page = Page::new(&name).under("Daemons", "/daemons").actions(html! {
+    let page = Page::new(&name).under("Daemons", "/daemons").actions(html! { div #actions data-live[is_live] {
         @if daemon.is_wanted { a.button href=(link("/daemons/nodes", &fields)) { "Move" } (button("/daemons/stop", &fields, "Stop")) }
         @else { (button("/daemons/start", &fields, "Start")) }
-    });
+    } });
     page.command(["daemon", "status", &name]).command(["daemon", "logs", &name]).show(html! {
-        div #daemon data-live[!events.as_ref().is_ok_and(|it| it.is_cut)] {
+        div #daemon data-live[is_live] {
             (about(&visit, &members, &daemon))
             (tabs("Events", views.into_iter().skip(daemon.settings.output.is_none().into())))
             @match &events { Ok(events) => (events.table(none)), Err(error) => (alert(error)) }

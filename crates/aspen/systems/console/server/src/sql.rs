@@ -59,7 +59,9 @@ fn cell(value: &Value) -> Markup {
     match value {
         Value::Null => html! { td.soft { i { "NULL" } } },
         Value::Number(number) => html! { td.number { (number) } },
-        Value::String(text) => html! { td.wrap[text.len() > 40] { (visible(text)) } },
+        Value::String(text) => {
+            html! { td.exact.wrap[text.len() > 40] { (text.split('\n').map(visible).collect::<Vec<_>>().join("\n")) } }
+        }
         other => html! { td.wrap[!other.is_boolean()] { (visible(other.to_string())) } },
     }
 }

@@ -130,7 +130,7 @@ class Secrets(Data):
         press(page, "Hide", "Edit")
         self.cli("secret", "put", path, "-", input=json.dumps(fields))
         press(page, "Save")
-        expect(page.get_by_role("alert")).to_contain_text("nothing was done")
+        expect(page.get_by_role("alert")).to_contain_text("did not show")
         page.reload()
         press(page, "Edit")
         self.judge(page, "secret-edit")

@@ -30,6 +30,17 @@ class Work(Case):
             press(page, "Retry")
             expect(page.locator(".badge")).to_have_text("completed")
 
+    def test_a_focused_button_never_gets_another_target(self):
+        first, *paused = (f"{self.name}{letter}" for letter in "abc")
+        for name in paused:
+            self.cli("job", "pause", name)
+            self.cli("job", "submit", name)
+        page = self.open("/jobs", self.cluster.login(f"job:{self.name}"))
+        page.locator("tr", has_text=paused[1]).get_by_role("button").focus()
+        self.cli("job", "submit", first)
+        expect(page.locator("main")).to_contain_text(first)
+        self.assertNotIn(paused[0], page.evaluate("document.activeElement.form?.innerHTML ?? ''"))
+
     def test_sql_shows_only_own_keys(self):
         self.cli("kv", "set", f"{self.name}/own", HOSTILE)
         self.cli("kv", "set", f"{self.name}-foreign", "x")
@@ -78,15 +89,29 @@ class Forge(Case):
         for verb in "approve", "merge", "close", "comment":
             fields = {"commit": head, "base": "main", "confirmed": "yes", "strategy": "merge", "text": "a"}
             self.assertEqual(self.post(reader, f"/repos/{self.repo}/patches/1/{verb}", **fields), 403)
-        page.reload()
+        page.get_by_label("Your comment").fill("A draft")
+        press(page, "Comment on line 2")
+        page.get_by_role("link", name="Read it again").click()
         press(page, "Approve")
         expect(page.locator(".readiness")).to_contain_text(f"✓ {self.writer.name}")
+        expect(page.get_by_label("Your comment")).to_have_value("A draft")
+        press(page, "Comment")
+        expect(page.get_by_label("Your comment")).to_have_value("")
         press(page, "Merge…")
         page.get_by_label("Strategy").select_option("fast-forward")
         self.judge(page, "merge")
         press(page, "Merge")
         expect(page.locator(".badge.merged")).to_be_visible()
         self.assertIn(head, self.git("git ls-remote origin main"))
+
+    def test_the_shown_command_merges_only_into_the_shown_base(self):
+        self.git("git push -q origin main:other; git switch -qc topic; touch new; commit; git push -q -o patch=P -o base=other origin topic")
+        page = self.open(f"/repos/{self.repo}/patches/1", self.writer)
+        press(page, "Merge…")
+        expect(page.locator("h1")).to_contain_text("into other")
+        command = page.locator("main").inner_text().splitlines()[-1]
+        self.cli("patch", "set", "1", "--base", "main", "--repo", self.repo)
+        self.assertIn("is main now", self.git(f"! {command} 2>&1"))
 
     def test_issues_without_javascript(self):
         page = self.open(f"/repos/{self.repo}/issues", self.writer, java_script_enabled=False)

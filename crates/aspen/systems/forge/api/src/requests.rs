@@ -54,6 +54,8 @@ choice! {
             message: Option<String> [MAX_COMMENT_BYTES],
             /// Whether the branch of the patch is deleted, unless it is protected or the default branch.
             should_delete_branch: bool,
+            /// The base that the person saw. `CONFLICT` if the patch has another base.
+            base: Option<Branch>,
         } = 4,
         /// Changes a review. Absent fields stay. Only its author and administrators may do that.
         Amend {
@@ -81,6 +83,8 @@ record! {
         pub path: String [MAX_COMMENT_PATH_BYTES],
         /// The first line is 1.
         pub line: u32,
+        /// The commit whose lines were counted. `CONFLICT` if the patch has another head.
+        pub commit: Option<Oid>,
     }
 
     /// Changes of the settings of a repository; see [`RepoSettings`](crate::RepoSettings). Absent ones stay.

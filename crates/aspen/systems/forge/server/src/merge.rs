@@ -5,7 +5,7 @@
 
 use std::fs::File;
 
-use aspen_forge::{Action, Holder, Oid, Patch, Review, ReviewKind, State, Strategy};
+use aspen_forge::{Action, Branch, Holder, Oid, Patch, Review, ReviewKind, State, Strategy};
 
 use crate::edit::Edit;
 use crate::person::Actor;
@@ -18,6 +18,7 @@ use crate::{ApiResult, Cause, Forge, Git, Preview, conflict, depth, file_error, 
 pub(crate) struct MergeOptions<'r> {
     pub(crate) strategy: Strategy,
     pub(crate) commit: Option<&'r str>,
+    pub(crate) base: Option<&'r Branch>,
     pub(crate) message: Option<&'r str>,
     pub(crate) should_delete_branch: bool,
 }
@@ -30,6 +31,13 @@ pub(crate) async fn merge(
     how: &MergeOptions<'_>,
 ) -> ApiResult<Option<NewPack>> {
     let (review, number) = (&loaded.review, loaded.review.summary.number);
+    if let (Some(seen), Some(Patch { base, .. })) = (how.base, &review.summary.patch)
+        && seen != base
+    {
+        return Err(conflict(format!(
+            "the base of the patch is {base} now, not {seen}. Read the patch again"
+        )));
+    }
     if review.summary.state == State::Merged {
         return Ok(None);
     }

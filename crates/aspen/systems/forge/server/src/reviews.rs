@@ -145,8 +145,7 @@ impl Forge {
             let mut pack = None;
             match &request.step {
                 Step::Comment { text, place } => {
-                    let line = place.as_ref().map(|place| (place.path.clone(), place.line));
-                    edit.comment(actor, &mut loaded, text, line).await?;
+                    edit.comment(actor, &mut loaded, text, place.clone()).await?;
                 }
                 Step::Close {} => edit.close(actor, &mut loaded)?,
                 Step::Reopen {} => edit.reopen(actor, &mut loaded).await?,
@@ -171,10 +170,11 @@ impl Forge {
                 Step::EditComment { comment, text } => {
                     edit.edit_comment(editor, &mut loaded, *comment, text.as_deref()).await?;
                 }
-                Step::Merge { strategy, commit, message, should_delete_branch } => {
+                Step::Merge { strategy, commit, message, should_delete_branch, base } => {
                     let how = merge::MergeOptions {
                         strategy: *strategy,
                         commit: commit.as_deref(),
+                        base: base.as_ref(),
                         message: message.as_deref(),
                         should_delete_branch: *should_delete_branch,
                     };

@@ -6,6 +6,7 @@
 use aspen_api::ApiError;
 use aspen_api::codec::Wire;
 use aspen_forge::limits::{MAX_NOTICE_TEXT_BYTES, MAX_REVIEW_BYTES, MAX_REVIEW_CHANGES};
+use aspen_forge::requests::FileLine;
 use aspen_forge::requests::OpenPatch;
 use aspen_forge::{
     Action, Branch, Change, Credential, Line, Notice, Oid, Patch, RefName, Review, ReviewAction,
@@ -293,7 +294,7 @@ impl Edit {
         actor: &Actor,
         loaded: &mut Loaded,
         text: &str,
-        place: Option<(String, u32)>,
+        place: Option<FileLine>,
     ) -> ApiResult<()> {
         if text.trim().is_empty() {
             return Err(invalid("the comment is empty"));
@@ -302,7 +303,13 @@ impl Edit {
         let line = match (place, &loaded.review.summary.patch) {
             (None, _) => None,
             (Some(_), None) => return Err(invalid("only patches have comments on lines")),
-            (Some((path, number)), Some(patch)) => {
+            (Some(FileLine { commit: Some(seen), .. }), Some(patch)) if seen != patch.head => {
+                return Err(conflict(format!(
+                    "the patch has changed: its commit is {} now. Read it again",
+                    patch.head
+                )));
+            }
+            (Some(FileLine { path, line: number, .. }), Some(patch)) => {
                 let found = self.sync().await?.objects(&[format!("{}:{path}", patch.head)]).await?;
                 if number == 0 || !matches!(&found[..], [Some((_, kind))] if kind == "blob") {
                     return Err(not_found(format!(

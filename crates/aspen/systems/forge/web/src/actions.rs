@@ -1,7 +1,7 @@
 //! The forms of issues, patches and runs, and the requests that they send with the person's token.
 //!
 //! Invariant: an approval, a merge and a comment on a line name the commit and the base that their page has
-//! shown.
+//! shown. Its links and forms pass them on as `seen`, so that the next page can tell of a change.
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_ci::requests::{CancelRun, GetRun, RepeatRun};
@@ -20,6 +20,12 @@ fn page_of(links: &Links, review: &Summary) -> String {
     links.page(format_args!("{list}/{}", review.number))
 }
 
+/// The page of a review for a person who has seen a version of it.
+fn page_after(links: &Links, review: &Summary, seen: Option<String>) -> String {
+    let query = seen.map(|seen| format!("?seen={}", url::encode(seen.as_bytes())));
+    page_of(links, review) + &query.unwrap_or_default()
+}
+
 pub(crate) fn issue_form(links: &Links) -> Markup {
     html! {
         form #new .card.stack method="post" action=(links.page("issues/new")) {
@@ -31,25 +37,32 @@ pub(crate) fn issue_form(links: &Links) -> Markup {
     }
 }
 
+/// The commit and the base of a patch, as the argument `seen`.
+pub(crate) fn version(patch: &Patch) -> String {
+    format!("{}-{}", patch.head, patch.base.as_str())
+}
+
 fn shown(patch: &Patch) -> Markup {
-    html! { (hidden("commit", patch.head.to_string())) (hidden("base", patch.base.as_str())) }
+    html! { (hidden("commit", patch.head.to_string())) (hidden("base", patch.base.as_str())) (hidden("seen", version(patch))) }
 }
 
 pub(crate) fn comment_form(links: &Links, review: &Summary) -> Markup {
     let page = page_of(links, review);
     html! {
         form.card.stack method="post" action={ (page) "/comment" } {
-            label { "Your comment, in Markdown" textarea name="text" rows="4" required {} }
+            @if let Some(patch) = &review.patch { (shown(patch)) }
+            label { "Your comment, in Markdown" textarea data-draft name="text" rows="4" required {} }
             div { button.primary { "Comment" } }
         }
     }
 }
 
 pub(crate) fn state_button(links: &Links, review: &Summary) -> Markup {
-    let page = page_of(links, review);
+    let (page, seen) = (page_of(links, review), review.patch.as_ref().map(version));
+    let fields = Vec::from_iter(seen.iter().map(|seen| ("seen", seen.as_bytes())));
     match review.state {
-        State::Open => button(&format!("{page}/close"), &[], "Close"),
-        State::Closed => button(&format!("{page}/reopen"), &[], "Reopen"),
+        State::Open => button(&format!("{page}/close"), &fields, "Close"),
+        State::Closed => button(&format!("{page}/reopen"), &fields, "Reopen"),
         State::Merged => html! {},
     }
 }
@@ -57,6 +70,7 @@ pub(crate) fn state_button(links: &Links, review: &Summary) -> Markup {
 /// `line` is absent if the person must choose it.
 pub(crate) fn line_form(links: &Links, review: &Summary, path: &[u8], line: Option<u32>) -> Markup {
     let page = page_of(links, review);
+    let back = page_after(links, review, review.patch.as_ref().map(version));
     html! {
         form #reply .card.stack method="post" action={ (page) "/comment" } {
             (hidden("path", path))
@@ -71,7 +85,7 @@ pub(crate) fn line_form(links: &Links, review: &Summary, path: &[u8], line: Opti
                 }
             }
             label { "Comment on this line of " (visible(path)) textarea name="text" rows="3" required autofocus {} }
-            div.bar { button.primary { "Add to the line" } a.button href=(page) { "Cancel" } }
+            div.bar { button.primary { "Add to the line" } a.button href=(back) { "Cancel" } }
         }
     }
 }
@@ -150,15 +164,15 @@ impl Action {
     }
 
     async fn review(self, kind: ReviewKind, number: u64, verb: &str) -> PageResult {
-        let form = &self.form;
+        let (form, seen) = (&self.form, self.form.optional("seen")?);
         let (step, note) = match verb {
             "close" => (Step::Close {}, "Closed."),
             "reopen" => (Step::Reopen {}, "Reopened."),
             "comment" => {
                 let mut place = None;
                 if let Some(path) = form.optional("path")? {
-                    self.shown_patch(number).await?;
-                    place = Some(FileLine { path, line: form.required("line")? });
+                    let commit = Some(self.shown_patch(number).await?.1.head);
+                    place = Some(FileLine { path, line: form.required("line")?, commit });
                 }
                 (Step::Comment { text: form.lines("text")?, place }, "Your comment was added.")
             }
@@ -173,7 +187,7 @@ impl Action {
             _ => return Err(not_found("there is no such action").into()),
         };
         let review = self.visit.ask(ChangeReview { repo: self.repo, kind, number, step }).await?;
-        done(&page_of(&self.links, &review), note)
+        done(&page_after(&self.links, &review, seen), note)
     }
 
     async fn merge(&self, number: u64) -> Result<Step, aspen_console_ui::Stop> {
@@ -187,6 +201,8 @@ impl Action {
                 &number.to_string(),
                 "--commit",
                 &commit,
+                "--base",
+                patch.base.as_str(),
                 "--repo",
                 self.repo.as_str(),
             ]);
@@ -205,6 +221,7 @@ impl Action {
             strategy: *strategy.ok_or_else(|| invalid("choose a strategy"))?,
             commit: Some(commit),
             message: None,
+            base: Some(patch.base.clone()),
             should_delete_branch: !self.form.bytes("delete").is_empty(),
         })
     }

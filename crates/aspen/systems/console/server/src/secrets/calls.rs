@@ -81,7 +81,7 @@ async fn call(
 pub(super) fn changed() -> ApiError {
     ApiError::new(
         ErrorCode::Conflict,
-        "the secret has a version that this page did not show, so nothing was done. Open the secret again",
+        "the secret has a version that this page did not show. Open the secret again",
     )
 }
 

@@ -152,6 +152,6 @@ pub(super) async fn erase(visit: Visit, form: Form) -> PageResult {
     if form.text("seen")? != seen {
         return Err(changed().into());
     }
-    secret.call(Operation::Delete, "metadata", json!({})).await?;
+    secret.call(Operation::Delete, "metadata", json!({ "cas": about["current_version"] })).await?;
     done(&secret.link("", folder_of(secret.path.as_bytes())), &format!("Erased {}.", secret.path))
 }

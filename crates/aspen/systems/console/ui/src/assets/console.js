@@ -13,9 +13,13 @@ function markStale(reason) {
   document.body.classList.toggle("stale", Boolean(reason));
 }
 
+// A form that would now act on something else must not keep the focus.
+const target = (form) => [...form.querySelectorAll("[type=hidden]")].map((field) => field.outerHTML).join();
+
 // Replaces only what differs, so that focus, selections, typed text and scrolling stay.
 function patch(old, fresh) {
   if (old.isEqualNode(fresh)) return;
+  if (old.nodeName === "FORM" && fresh.nodeName === "FORM" && target(old) !== target(fresh)) return old.replaceWith(fresh);
   if (old.nodeName === "DETAILS" && fresh.nodeName === "DETAILS") fresh.open = old.open;
   if (old.nodeType !== Node.ELEMENT_NODE || !old.cloneNode().isEqualNode(fresh.cloneNode())) return old.replaceWith(fresh);
   const [olds, news] = [[...old.childNodes], [...fresh.childNodes]];
@@ -64,12 +68,22 @@ function complain(form, text) {
   alert.scrollIntoView({ block: "nearest" });
 }
 
-function show(page, link) {
+// The tab keeps an unsent comment while the person does something else, until the logout.
+const draftKey = (field) => `${field.form.getAttribute("action")}#${field.name}`;
+const drafts = (root = document) => root.querySelectorAll("[data-draft]");
+const restoreDrafts = () => drafts().forEach((field) => (field.value ||= sessionStorage.getItem(draftKey(field)) ?? ""));
+document.addEventListener("input", ({ target: field }) => field.matches("[data-draft]") && sessionStorage.setItem(draftKey(field), field.value));
+
+function show(page, link, form) {
+  const top = form.id === "reply" ? scrollY : 0;
+  drafts(form).forEach((field) => sessionStorage.removeItem(draftKey(field)));
+  if (form.matches(".account")) sessionStorage.clear();
   if (link) history[link === location.href ? "replaceState" : "pushState"](null, "", link);
   [document.title, document.body, shown, updated] = [page.title, page.body, address(), new Date()];
-  scrollTo(0, 0);
+  scrollTo(0, top);
   ($("[autofocus]") ?? $("#main")).focus({ preventScroll: true });
   follow();
+  restoreDrafts();
 }
 
 // A form with a file sends it as the body, and its other fields and the file's name in the query.
@@ -88,7 +102,7 @@ document.addEventListener("submit", (event) => {
     if (bar) bar.hidden = true;
     const page = parse(request.responseText), link = request.responseURL !== action.href && request.responseURL;
     if (!request.status) complain(form, "The member does not answer. The action may or may not have happened.");
-    else if ($("#main", page) && (request.status < 400 || link)) show(page, link);
+    else if ($("#main", page) && (request.status < 400 || link)) show(page, link, form);
     else if (request.status === 401 && action.pathname !== "/login") complain(form, "Log in again in another tab, and then repeat this.");
     else complain(form, $("[role=alert]", page)?.textContent ?? `The member has answered with HTTP ${request.status}.`);
   };
@@ -118,3 +132,4 @@ addEventListener("popstate", () => shown === address() || location.reload());
 document.addEventListener("visibilitychange", follow);
 $(".sidebar [aria-current]")?.parentNode.scrollTo($(".sidebar [aria-current]").offsetLeft - 120, 0);
 follow();
+restoreDrafts();

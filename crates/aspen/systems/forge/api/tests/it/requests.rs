@@ -73,10 +73,19 @@ fn records() -> Vec<String> {
     let (strategy, commit) = (Strategy::Squash, Some("c".to_owned()));
     let base = || "m".parse::<Branch>().unwrap();
     let steps = [
-        Step::Comment { text: text(), place: Some(FileLine { path: "p".to_owned(), line: 3 }) },
+        Step::Comment {
+            text: text(),
+            place: Some(FileLine { path: "p".to_owned(), line: 3, commit: None }),
+        },
         Step::Reopen {},
         Step::Approve { commit: commit.clone(), base: Some(base()) },
-        Step::Merge { strategy, commit, message: Some(text()), should_delete_branch: true },
+        Step::Merge {
+            strategy,
+            commit,
+            message: Some(text()),
+            should_delete_branch: true,
+            base: Some(base()),
+        },
         Step::Amend { title: Some(text()), text: None, base: Some(base()) },
         Step::EditComment { comment: 2, text: Some(text()) },
     ];

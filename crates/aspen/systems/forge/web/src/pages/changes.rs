@@ -4,11 +4,12 @@
 
 use aspen_api::ApiError;
 use aspen_console_ui::hidden;
-use aspen_forge::Oid;
+use aspen_forge::{Oid, Patch};
 use aspen_forge_server::{ApiResult, Diff, FileDiff, Git, Hunk, Preview};
 use maud::{Markup, html};
 use net_console::Number;
 
+use crate::actions::version;
 use crate::code::{Highlighter, Language};
 use crate::layout::notice;
 use crate::limits::{
@@ -32,8 +33,9 @@ pub(crate) struct Changes {
     is_preview: bool,
     /// Whether the address asks for one file, with `?file=PATH`.
     is_one_file: bool,
-    /// Whether the numbers of lines are buttons for comments.
-    takes_comments: bool,
+    /// The version of the patch, if the person may review it. The numbers of lines are then buttons for
+    /// comments.
+    seen: Option<String>,
 }
 
 impl Changes {
@@ -47,22 +49,19 @@ impl Changes {
         let paths = paths.iter().flatten().map(Vec::as_slice).filter(|path| is_plain_path(path));
         let paths: Vec<_> = paths.collect();
         let output = Diff::read(git, (old, new), &paths, bounded).await?;
-        Ok(Self {
-            output,
-            old,
-            new,
-            is_preview: false,
-            is_one_file: !paths.is_empty(),
-            takes_comments: false,
-        })
+        Ok(Self { output, old, new, is_preview: false, is_one_file: !paths.is_empty(), seen: None })
     }
 
-    /// What the merge of a patch with this head changes.
-    pub(crate) async fn of_merge(visit: &Visit, preview: &Preview, head: Oid) -> ApiResult<Self> {
+    /// What the merge of a patch changes.
+    pub(crate) async fn of_merge(
+        visit: &Visit,
+        preview: &Preview,
+        patch: &Patch,
+    ) -> ApiResult<Self> {
         let changes = Self::read(visit, &preview.git, Some(preview.onto), preview.result).await?;
-        let changes = Self { takes_comments: visit.may_write(), ..changes };
+        let changes = Self { seen: visit.may_write().then(|| version(patch)), ..changes };
         Ok(if preview.is_computed() {
-            Self { new: head, is_preview: true, ..changes }
+            Self { new: patch.head, is_preview: true, ..changes }
         } else {
             changes
         })
@@ -83,7 +82,7 @@ impl Changes {
             lines_left -= shown;
             let table = table(
                 file,
-                self.takes_comments.then_some(index),
+                self.seen.is_some().then_some(index),
                 shown,
                 &mut highlighter,
                 comments,
@@ -94,7 +93,7 @@ impl Changes {
         }
         html! {
             @if self.is_one_file {
-                p.box.notice #changes { "This is only a part of the changes. " a href="?" { "Show all files" } "." }
+                p.box.notice #changes { "This is only a part of the changes. " a href={ "?" (self.seen_argument("")) } { "Show all files" } "." }
             } @else {
                 details.summary #changes open[(2..=12).contains(&all)] {
                     summary {
@@ -132,6 +131,13 @@ impl Changes {
         }
     }
 
+    fn seen_argument(&self, separator: &str) -> String {
+        self.seen
+            .as_ref()
+            .map(|seen| format!("{separator}seen={}", encode(seen.as_bytes())))
+            .unwrap_or_default()
+    }
+
     fn section(
         &self,
         visit: &Visit,
@@ -153,8 +159,8 @@ impl Changes {
                 }
                 a.view href=(visit.links.at("tree", &commit.to_string(), file.path)) { "View" }
                 @if let Some(text) = warning(file) { (notice(html! { b { "Warning:" } " this file " (text) "." })) }
-                @if self.takes_comments { form id={ "R" (index) } {
-                    (hidden("path", file.path))
+                @if let Some(seen) = &self.seen { form id={ "R" (index) } {
+                    (hidden("path", file.path)) (hidden("seen", seen))
                     @if self.is_one_file { (hidden("file", file.path)) (hidden("from", file.old_path.unwrap_or(file.path))) }
                 } }
                 (table)
@@ -163,7 +169,7 @@ impl Changes {
                 } @else if is_cut {
                     (notice(html! {
                         "This diff is not shown here. "
-                        a href={ "?file=" (encode(file.path)) (from) "#changes" } { "Show it on its own page" } "."
+                        a href={ "?file=" (encode(file.path)) (from) (self.seen_argument("&")) "#changes" } { "Show it on its own page" } "."
                     }))
                 } @else if file.is_binary && file.status == b'D' {
                     p.empty { "This file is not text." }

@@ -12,7 +12,7 @@ use super::changes::{Changes, failure};
 use super::history::{self, id};
 use super::reviews::badge;
 use super::runs;
-use crate::actions::{comment_form, line_form, review_form, state_button};
+use crate::actions::{comment_form, line_form, review_form, state_button, version};
 use crate::layout::{Page, Tab};
 use crate::limits::{MAX_SHOWN_PATCH_COMMITS, MAX_SHOWN_PATCH_RUNS};
 use crate::markdown::{Markdown, Style};
@@ -34,6 +34,9 @@ pub(crate) async fn issue(visit: Visit, number: u64) -> ApiResult<Response> {
 pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> {
     let review = visit.forge().review(&visit.repo, ReviewKind::Patch, number).await?;
     let patch = review.summary.patch.clone().ok_or_else(|| not_found("there is no such patch"))?;
+    if visit.query.get::<String>("seen").is_some_and(|seen| seen != version(&patch)) {
+        return visit.render(move |visit: &Visit| changed(visit, &review.summary)).await;
+    }
     // Opened after the patch was read, so that the cache has the patch's head.
     let open = visit.open().await?;
     let preview = visit.forge().preview_patch(&open.git, &patch).await;
@@ -41,7 +44,7 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> 
         let Some(preview) = preview.as_ref().map_err(Clone::clone)? else { return Ok(None) };
         let log =
             Log { without: Some(preview.onto), ..Log::of(patch.head, MAX_SHOWN_PATCH_COMMITS) };
-        let changes = Changes::of_merge(&visit, preview, patch.head);
+        let changes = Changes::of_merge(&visit, preview, &patch);
         tokio::try_join!(
             read::log(&open.git, log),
             changes,
@@ -102,6 +105,16 @@ pub(crate) async fn patch(mut visit: Visit, number: u64) -> ApiResult<Response> 
         frame(visit, &review, main)
     };
     visit.render(write).await
+}
+
+/// Stands in place of a patch that has got another commit or base while the person read it.
+fn changed(visit: &Visit, review: &Summary) -> Page {
+    let main = html! {
+        h1 { (visible(&review.title)) }
+        p.alert.warn role="alert" { "The patch has changed while you read it: it has another commit or base." }
+        a.button.primary href=(visit.links.page(format_args!("patches/{}", review.number))) { "Read it again" }
+    };
+    visit.frame(Tab::Patches, &review.title, main)
 }
 
 /// The line of the diff that the person wants to comment on.
@@ -199,8 +212,8 @@ fn frame(visit: &Visit, whole: &Review, main: Markup) -> Page {
         (State::Open, Some(patch)) => {
             let head = patch.head.to_string();
             let seen = ["--commit", &head, "--base", patch.base.as_str()];
-            let approved = if whole.was_retargeted() { &seen } else { &seen[..2] };
-            with(with(with(page, "checkout", &[]), "approve", approved), "merge", &seen[..2])
+
+            with(with(with(page, "checkout", &[]), "approve", &seen), "merge", &seen)
         }
         (State::Open, None) => with(page, "close", &[]),
         (State::Closed, _) => with(page, "reopen", &[]),

@@ -67,23 +67,26 @@ pub(super) async fn destroy(rows: &Rows, name: &Name, versions: &[u64]) -> Resul
             for number in &known {
                 about.versions.entry(*number).and_modify(Version::destroy);
             }
-            (known, Rest::Stays)
+            Ok((known, Rest::Stays))
         })
         .await?;
     }
     Ok(Reply::Done)
 }
 
-/// Erases a secret with all its versions.
-pub(super) async fn remove(rows: &Rows, name: &Name) -> Result<Reply, Failure> {
+/// Erases a secret with all its versions. With `cas`, fails unless that is the newest version.
+pub(super) async fn remove(rows: &Rows, name: &Name, cas: Option<u64>) -> Result<Reply, Failure> {
     loop {
         let rest = erase(rows, name, |about| {
+            if cas.is_some_and(|cas| cas != about.current) {
+                return Err(invalid("check-and-set parameter did not match the current version"));
+            }
             let some: Vec<u64> = about.versions.keys().take(ERASED_AT_ONCE).copied().collect();
             for number in &some {
                 about.versions.remove(number);
             }
             let is_last = about.versions.is_empty();
-            (some, if is_last { Rest::Goes } else { Rest::Stays })
+            Ok((some, if is_last { Rest::Goes } else { Rest::Stays }))
         })
         .await?;
         if rest == Rest::Goes {
@@ -103,12 +106,12 @@ enum Rest {
 async fn erase(
     rows: &Rows,
     name: &Name,
-    choose: impl Fn(&mut Metadata) -> (Vec<u64>, Rest) + Send + Sync,
+    choose: impl Fn(&mut Metadata) -> Result<(Vec<u64>, Rest), Failure> + Send + Sync,
 ) -> Result<Rest, Failure> {
     let choose = &choose;
     rows.update(|txn| async move {
         let Some(mut about) = txn.get(&METADATA, name).await? else { return Ok(Rest::Goes) };
-        let (erased, rest) = choose(&mut about);
+        let (erased, rest) = choose(&mut about)?;
         for number in erased {
             txn.delete(&VERSIONS, &version(name, number));
         }

@@ -67,7 +67,7 @@ pub(super) async fn call(rows: &Rows, call: Call<'_>) -> Result<Reply, Failure> 
             let is_patch = call.operation == Patch;
             change::describe(rows, name, arguments, is_patch, now_ms).await
         }
-        ("metadata", Delete) => change::remove(rows, name).await,
+        ("metadata", Delete) => change::remove(rows, name, arguments.number("cas")?).await,
         ("delete" | "undelete" | "destroy", Write) => {
             let versions = arguments.numbers("versions")?;
             if versions.is_empty() {

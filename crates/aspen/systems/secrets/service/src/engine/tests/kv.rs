@@ -61,6 +61,9 @@ async fn a_write_can_name_the_version_that_it_replaces() {
     kv.done(Write, "config", json!({ "cas_required": true })).await;
     let (_, text) = kv.refusal(Write, "data/a", json!({ "data": {} })).await;
     assert_eq!(text, "check-and-set parameter required for this call");
+    assert_eq!(kv.refusal(Delete, "metadata/a", json!({ "cas": 1 })).await.0, 400);
+    kv.write("data/a", write(json!(2))).await;
+    kv.done(Delete, "metadata/a", json!({ "cas": 3 })).await;
 }
 
 #[tokio::test]

@@ -24,11 +24,12 @@ fn a_plugin_edits_documents_and_serves_a_cluster_that_lacks_it() {
     assert_eq!(shown["history"]["items"][0]["message"], "plugin notebook");
     assert_eq!(call(&paris, r#"ls {"cursor":"a"}"#)["notes"]["items"][0]["name"], "notes/plan");
 
-    let is_absent = || berlin.cli.run(&["plugin", "call", "notebook", "ls"]).code == 3;
+    let exit_code = || berlin.cli.run(&["plugin", "call", "notebook", "ls"]).code;
+    let is_absent = || exit_code() == 3;
     berlin.follow(&paris, "--plugin notebook");
     assert!(is_absent());
     berlin.run("federation set paris --forward true");
-    until("the forwarded call", || (!is_absent()).then_some(()));
+    until("the forwarded call", || (exit_code() == 0).then_some(()));
     for existed in [true, false] {
         assert_eq!(call(&berlin, r#"rm {"name":"notes/plan"}"#), existed);
     }

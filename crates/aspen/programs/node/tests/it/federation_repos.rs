@@ -34,7 +34,7 @@ fn two_clusters_exchange_commits_and_a_merge_ends_their_conflict() {
     bob.git(&["push"]);
     let refs = bob.git(&["ls-remote", "origin"]);
     until("the merge in Paris", || (ada.git(&["ls-remote", "origin"]) == refs).then_some(()));
-    for peer in [paris, berlin] {
+    for peer in [&paris, &berlin] {
         peer.wait_for("federation conflicts", "/count", json!(0));
     }
 }

@@ -39,7 +39,6 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 use net_node::StopSignals;
-use rustix::process::{getpriority_process, setpriority_process};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -113,7 +112,11 @@ fn set_up(prepare: impl Future<Output = Result<Setup, RunError>>) -> ExitCode {
 }
 
 fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
-    let Some(pool) = pool() else { return ExitCode::FAILURE };
+    let Some(pool) = runtime(
+        Builder::new_multi_thread().worker_threads(pool_threads()).thread_name("aspen-pool"),
+    ) else {
+        return ExitCode::FAILURE;
+    };
     ended(on_one_thread(async move {
         let end = run(settings, setup, pool.handle().clone()).await;
         // It ends first, since its tasks may use sockets and timers of this thread.
@@ -122,23 +125,9 @@ fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
     }))
 }
 
-/// How much nicer the pool is than consensus. Linux then gives a thread of the pool a third of the weight.
-const POOL_NICENESS: i32 = 5;
-
-/// Runs doors and background work, with a thread for each core that consensus leaves, and at least two.
-fn pool() -> Option<Runtime> {
-    let threads = std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).max(2);
-    let niceness = getpriority_process(None).map(|own| own + POOL_NICENESS);
-    // On Linux each thread has its own priority. A sandbox may forbid the change, which costs only latency.
-    let yield_to_consensus = move || {
-        let _ = niceness.and_then(|niceness| setpriority_process(None, niceness));
-    };
-    runtime(
-        Builder::new_multi_thread()
-            .worker_threads(threads)
-            .thread_name("aspen-pool")
-            .on_thread_start(yield_to_consensus),
-    )
+/// Threads for doors and background work: one for each core that consensus leaves, and at least two.
+fn pool_threads() -> usize {
+    std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).max(2)
 }
 
 fn runtime(builder: &mut Builder) -> Option<Runtime> {

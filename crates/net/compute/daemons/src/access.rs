@@ -58,6 +58,8 @@ pub(crate) fn of_order(world: &NodeWorld, caller: NodeId, order: &Order) -> Daem
         OrderKind::Start
         | OrderKind::Unpin
         | OrderKind::Stay
+        | OrderKind::StopIf { .. }
+        | OrderKind::MoveIf { .. }
         | OrderKind::Skip { .. }
         | OrderKind::Stop
         | OrderKind::Update { .. }

@@ -11,6 +11,7 @@ use net_chain::ChainEvent;
 use net_wire::schema::Wire;
 use serde::{Deserialize, Serialize};
 
+use crate::letter;
 use crate::record::{DaemonCommand, Record, State};
 
 /// The daemon whose history a log is.
@@ -44,7 +45,8 @@ pub struct Step {
 impl Links {
     /// Takes note of the next event of the history with the id `history`.
     pub fn note(&mut self, (history, seq): (&str, u64), event: &Bytes) -> Option<Step> {
-        match Record::from_bytes(ChainEvent::decode(event).ok()?.payload).ok()? {
+        let chained = || Some(ChainEvent::decode(event).ok()?.payload);
+        match Record::from_bytes(letter::content(event).or_else(chained)?).ok()? {
             Record::Wanted { spec } => self.next_program = spec.program,
             Record::Asked { ask: DaemonCommand::Program { program } } => {
                 self.next_program = program;
@@ -73,6 +75,7 @@ impl Links {
             }
             Record::Ran { .. }
             | Record::Asked { .. }
+            | Record::AskedIf { .. }
             | Record::Claimed { .. }
             | Record::Ready { .. }
             | Record::Released { .. }
@@ -118,6 +121,14 @@ pub fn cut(ends: &mut BTreeMap<String, u64>, mut steps: Vec<Step>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_has_the_new_program_of_a_stopped_daemon() {
+        let (mut links, program) = (Links::default(), "ab".repeat(32));
+        let ask = DaemonCommand::Program { program: program.clone() };
+        links.note(("history", 0), &letter::write([1; 32], &Record::Asked { ask }));
+        assert_eq!(links.blobs("one"), [(program.parse().unwrap(), "program of one".to_owned())]);
+    }
 
     #[test]
     fn a_cut_has_the_cause_of_each_output_through_a_chain_of_daemons() {

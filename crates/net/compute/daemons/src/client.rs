@@ -95,6 +95,23 @@ impl Daemons {
         self.wish(name, OrderKind::Move { to: node.0 }).await
     }
 
+    /// Like [`Daemons::stop`], but fails with [`DaemonsError::Invalid`] if the daemon's host or program differs
+    /// from `seen`. The check and the stop are one step.
+    pub async fn stop_if_unchanged(&self, seen: DaemonInfo) -> Result<(), DaemonsError> {
+        let (host, program) = (seen.host, seen.settings.program);
+        self.wish(&seen.name, OrderKind::StopIf { host, program }).await
+    }
+
+    /// Like [`Daemons::move_to`], with the check of [`Daemons::stop_if_unchanged`].
+    pub async fn move_if_unchanged(
+        &self,
+        seen: DaemonInfo,
+        node: NodeId,
+    ) -> Result<(), DaemonsError> {
+        let (host, program) = (seen.host, seen.settings.program);
+        self.wish(&seen.name, OrderKind::MoveIf { to: node.0, host, program }).await
+    }
+
     /// Gives up the move of a daemon. An earlier pin stays.
     pub async fn cancel_move(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Stay).await

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::limits::MAX_SKIPS;
-use crate::record::{DaemonCommand, Group, Move, Record, Saved, Skip, Spec};
+use crate::record::{DaemonCommand, Group, Move, Precondition, Record, Saved, Skip, Spec};
 
 /// The last outputs, which may not be in their log yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +64,9 @@ impl History {
         match record {
             Record::Wanted { spec } => self.spec = Some(spec),
             Record::Asked { ask } => return self.obey(at, ask),
+            Record::AskedIf { ask, expected } => {
+                return self.meets(&expected) && self.obey(at, ask);
+            }
             Record::Claimed { host, incarnation } => {
                 if incarnation != self.incarnation + 1 {
                     return false;
@@ -126,8 +129,10 @@ impl History {
     }
 
     fn change_host(&mut self, host: u64) {
-        // A daemon that crashes starts again on its node. Its move to another node continues.
-        let still_moves = self.host == Some(host) && self.target().is_some_and(|to| to != host);
+        // A daemon that crashes starts again on its node, or lets go, and then any node may be quicker than the
+        // target. Its move continues.
+        let still_moves =
+            self.host.is_none_or(|last| last == host) && self.target().is_some_and(|to| to != host);
         (self.incarnation, self.host, self.ready) = (self.incarnation + 1, Some(host), None);
         if let Some(spec) = self.spec.as_mut().filter(|_| !still_moves) {
             // The move is over, wherever the daemon is now.
@@ -174,6 +179,12 @@ impl History {
         spec.next_move.take_if(|_| spec.target.is_none());
         self.ready = self.ready.filter(|node| spec.target == Some(*node));
         true
+    }
+
+    /// Whether the daemon runs as an operator has seen it.
+    pub(crate) fn meets(&self, expected: &Precondition) -> bool {
+        let runs = |spec: &Spec| spec.is_running && spec.program == expected.program;
+        self.host == expected.host && self.spec.as_ref().is_some_and(runs)
     }
 
     /// The events that the program does not get.
@@ -227,86 +238,5 @@ impl History {
     /// The node that is to take the daemon over.
     pub(crate) fn target(&self) -> Option<u64> {
         self.spec.as_ref().and_then(|spec| spec.target)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ran(incarnation: u64, read: u64) -> Record {
-        Record::Ran { incarnation, read: vec![read], output_at: read, outputs: Vec::new() }
-    }
-
-    #[test]
-    fn only_the_last_host_has_an_effect() {
-        let mut history = History::default();
-        let mut says = |at: u64, record: Record| history.apply(at, record);
-        assert!(!says(0, ran(0, 1)), "there is no host");
-        assert!(says(1, Record::Claimed { host: 7, incarnation: 1 }));
-        assert!(!says(2, Record::Claimed { host: 8, incarnation: 1 }), "it was not the first");
-        assert!(says(3, ran(1, 5)));
-        assert!(says(4, Record::Claimed { host: 8, incarnation: 2 }));
-        assert!(!says(5, ran(1, 9)), "the host before");
-        assert!(!says(6, Record::Released { incarnation: 1 }));
-        assert!(says(7, Record::Released { incarnation: 2 }));
-        assert!(!says(8, ran(2, 9)), "it was released");
-        assert_eq!((history.host, history.read), (None, vec![5]));
-    }
-
-    /// In each phase of a move: what no one may say then has no effect, neither from an old host nor from one
-    /// that never was.
-    #[test]
-    fn a_restart_on_the_same_node_keeps_a_move_and_another_host_ends_it() {
-        let mut history = History::default();
-        history.apply(0, Record::Wanted { spec: Spec { is_running: true, ..Spec::default() } });
-        history.apply(1, Record::Claimed { host: 1, incarnation: 1 });
-        history.apply(2, Record::Asked { ask: DaemonCommand::move_to(2, "asked") });
-        history.apply(3, Record::Claimed { host: 1, incarnation: 2 });
-        assert_eq!(history.target(), Some(2));
-        history.apply(4, Record::Claimed { host: 3, incarnation: 3 });
-        assert_eq!(history.target(), None);
-    }
-
-    #[test]
-    fn forged_records_change_nothing_in_any_phase() {
-        let spec = Spec {
-            program: "p".to_owned(),
-            inputs: Vec::new(),
-            output: String::new(),
-            requires: String::new(),
-            is_running: true,
-            target: None,
-            ..Spec::default()
-        };
-        let story = [
-            Record::Wanted { spec },
-            Record::Claimed { host: 1, incarnation: 1 },
-            ran(1, 1),
-            Record::Claimed { host: 2, incarnation: 2 },
-            Record::Asked { ask: DaemonCommand::move_to(3, "test") },
-            Record::Ready { node: 3 },
-            Record::Handed { incarnation: 2, heir: 3, is_emitted: true },
-            Record::Released { incarnation: 3 },
-        ];
-        let mut history = History::default();
-        for (at, record) in (0..).zip(story) {
-            assert!(history.apply(at, record));
-            let present = history.incarnation;
-            let is_free = history.host.is_none();
-            for incarnation in (0..6).filter(|one| is_free || *one != present) {
-                let before = history.clone();
-                assert!(!history.apply(at, ran(incarnation, 9)), "{at} {incarnation}");
-                let released = Record::Released { incarnation };
-                assert!(!history.apply(at, released), "{at} {incarnation}");
-                assert!(
-                    !history.apply(at, Record::Handed { incarnation, heir: 9, is_emitted: true })
-                );
-                if incarnation != present + 1 {
-                    assert!(!history.apply(at, Record::Claimed { host: 9, incarnation }));
-                }
-                assert_eq!(history, before);
-            }
-        }
     }
 }

@@ -25,15 +25,21 @@ pub(crate) fn write(seed: [u8; 32], record: &Record) -> Bytes {
     [&[MARK], &signature[..], &content].concat().into()
 }
 
+/// The encoded record of a letter, without a check of its signature.
+pub(crate) fn content(event: &Bytes) -> Option<Bytes> {
+    event.get(1 + SIGNATURE_BYTES..).filter(|_| is_letter(event)).map(|it| event.slice_ref(it))
+}
+
 /// Reads a letter, if it is one and genuine.
 pub(crate) fn read(seed: [u8; 32], event: &Bytes) -> Option<Record> {
-    let content = event.get(1 + SIGNATURE_BYTES..).filter(|_| is_letter(event))?;
+    let content = content(event)?;
     let signature = event.get(1..1 + SIGNATURE_BYTES)?.try_into().ok()?;
     let entity = EntityKeypair::from_seed(seed).entity_id();
-    verify(&entity, DOMAIN, content, &signature).ok()?;
-    let record = Record::from_bytes(event.slice_ref(content)).ok()?;
+    verify(&entity, DOMAIN, &content, &signature).ok()?;
+    let record = Record::from_bytes(content).ok()?;
     // What only a host says needs the chain.
-    matches!(record, Record::Asked { .. } | Record::Ready { .. }).then_some(record)
+    matches!(record, Record::Asked { .. } | Record::AskedIf { .. } | Record::Ready { .. })
+        .then_some(record)
 }
 
 #[cfg(test)]

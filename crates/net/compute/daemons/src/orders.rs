@@ -14,7 +14,7 @@ use crate::history::History;
 use crate::node::NodeWorld;
 use crate::operator::{self, read_history};
 use crate::protocol::{DaemonsError, DaemonsResult, Order, OrderKind};
-use crate::record::{DaemonCommand, Move, Spec};
+use crate::record::{DaemonCommand, Move, Precondition, Record, Spec};
 use crate::replicas::check_names;
 use crate::show::{crash, doing, show};
 use crate::world::{Fault, World};
@@ -73,9 +73,9 @@ pub(crate) fn words(order: &Order) -> ([&'static str; 2], String) {
         OrderKind::Unpin => ["unpin", "unpinned"],
         OrderKind::Create(_) => ["create", "created"],
         OrderKind::Start => ["start", "started"],
-        OrderKind::Stop => ["stop", "stopped"],
+        OrderKind::Stop | OrderKind::StopIf { .. } => ["stop", "stopped"],
         OrderKind::Update { .. } => ["update", "updated"],
-        OrderKind::Move { to } => {
+        OrderKind::Move { to } | OrderKind::MoveIf { to, .. } => {
             return (["move", "began to move"], format!("the daemon {name} to {}", NodeId(*to)));
         }
         OrderKind::Scale { .. } => ["scale", "scaled"],
@@ -89,11 +89,12 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
     let Order { daemon, wish } = order;
     match wish {
         OrderKind::Create(_) | OrderKind::Fork(_) => {}
-        OrderKind::Stop => check_first(world, daemon, "stop").await?,
+        OrderKind::Stop | OrderKind::StopIf { .. } => check_first(world, daemon, "stop").await?,
         OrderKind::Update { .. } => check_first(world, daemon, "update").await?,
         OrderKind::Scale { .. } => check_first(world, daemon, "scale").await?,
         OrderKind::Start
         | OrderKind::Move { .. }
+        | OrderKind::MoveIf { .. }
         | OrderKind::Unpin
         | OrderKind::Stay
         | OrderKind::Skip { .. } => {
@@ -114,20 +115,63 @@ pub(crate) async fn grant(world: &NodeWorld, caller: NodeId, order: &Order) -> D
             DaemonCommand::Program { program: program.clone() }
         }
         OrderKind::Move { to } => pin(world, daemon, NodeId(*to)).await?,
+        OrderKind::StopIf { host, program } => {
+            return ask_if(world, daemon, None, *host, program).await;
+        }
+        OrderKind::MoveIf { to, host, program } => {
+            return ask_if(world, daemon, Some(*to), *host, program).await;
+        }
         OrderKind::Stay => DaemonCommand::Stay {},
         OrderKind::Unpin => DaemonCommand::Unpin {},
         OrderKind::Skip { event } => skip(world, daemon, *event).await?,
         OrderKind::Scale { replicas, standbys } => {
-            let group = read_history(world, daemon).await?.group;
-            check_replicas(*replicas)?;
-            check_names(world, daemon, *replicas).await?;
-            let standbys = standbys.unwrap_or(group.standbys);
-            check_standbys(standbys)?;
-            DaemonCommand::Scale { replicas: *replicas, standbys }
+            scale(world, daemon, *replicas, *standbys).await?
         }
     };
     operator::ask(world, daemon, ask).await?;
     Ok(())
+}
+
+/// Moves a daemon `to` a node, or else stops it, if it has this host and program. The history decides that.
+async fn ask_if(
+    world: &NodeWorld,
+    daemon: &str,
+    to: Option<u64>,
+    host: Option<u64>,
+    program: &str,
+) -> DaemonsResult<()> {
+    let changed = || {
+        DaemonsError::Invalid(
+            "the daemon has stopped, moved or changed meanwhile. Look at it again".into(),
+        )
+    };
+    let expected = Precondition { host, program: program.to_owned() };
+    if !read_history(world, daemon).await?.meets(&expected) {
+        return Err(changed());
+    }
+    let ask = match to {
+        Some(to) => pin(world, daemon, NodeId(to)).await?,
+        None => DaemonCommand::Stop {},
+    };
+    operator::send(world, daemon, &Record::AskedIf { ask, expected }).await?;
+    let after = read_history(world, daemon).await?;
+    let has_effect =
+        if to.is_some() { after.target().or(after.host) == to } else { !after.is_wanted() };
+    has_effect.then_some(()).ok_or_else(changed)
+}
+
+async fn scale(
+    world: &NodeWorld,
+    daemon: &str,
+    replicas: u32,
+    standbys: Option<u32>,
+) -> DaemonsResult<DaemonCommand> {
+    let group = read_history(world, daemon).await?.group;
+    check_replicas(replicas)?;
+    check_names(world, daemon, replicas).await?;
+    let standbys = standbys.unwrap_or(group.standbys);
+    check_standbys(standbys)?;
+    Ok(DaemonCommand::Scale { replicas, standbys })
 }
 
 /// The command that moves a daemon to a node and keeps it there.

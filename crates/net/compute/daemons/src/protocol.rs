@@ -198,6 +198,8 @@ pub(crate) enum OrderKind {
     Fork(NewFork),
     Skip { event: u64 },
     Scale { replicas: u32, standbys: Option<u32> },
+    StopIf { host: Option<u64>, program: String },
+    MoveIf { to: u64, host: Option<u64>, program: String },
 }
 
 /// A daemon.

@@ -18,6 +18,14 @@ pub(crate) const MAX_SHARES: usize = 32;
 const MAX_BYTES: usize = 8 << 20;
 
 record! {
+    /// The daemon as an operator saw it before a command.
+    pub struct Precondition {
+        /// Node id of its host.
+        pub host: Option<u64>,
+        /// See [`Spec::program`].
+        pub program: String [MAX_TEXT_BYTES],
+    }
+
     /// The name of a log.
     pub struct LogName {
         /// The name.
@@ -313,6 +321,13 @@ choice! {
             /// Whether the last outputs are in their log.
             is_emitted: bool,
         } = 14,
+        /// A command that has no effect if the daemon has stopped, moved or got another program.
+        AskedIf {
+            /// The command.
+            ask: DaemonCommand,
+            /// The host and the program.
+            expected: Precondition,
+        } = 15,
     }
 }
 

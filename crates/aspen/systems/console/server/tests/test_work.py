@@ -113,6 +113,16 @@ class Forge(Case):
         self.cli("patch", "set", "1", "--base", "main", "--repo", self.repo)
         self.assertIn("is main now", self.git(f"! {command} 2>&1"))
 
+    def test_a_logout_clears_drafts(self):
+        page = self.open(f"/repos/{self.repo}/issues", self.writer)
+        page.get_by_label("Title").fill("Private")
+        press(page, "Open issue")
+        page.get_by_label("Your comment").fill("A draft")
+        self.assertEqual(page.evaluate("sessionStorage.length"), 1)
+        press(page, "Log out")
+        expect(page.get_by_role("button", name="Log out")).to_have_count(0)
+        self.assertEqual(page.evaluate("sessionStorage.length"), 0)
+
     def test_issues_without_javascript(self):
         page = self.open(f"/repos/{self.repo}/issues", self.writer, java_script_enabled=False)
         page.get_by_label("Title").fill(HOSTILE)

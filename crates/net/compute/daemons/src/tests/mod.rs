@@ -7,6 +7,7 @@ mod fleet;
 mod forks;
 mod gaps;
 mod groups;
+mod history;
 mod logs;
 mod messages;
 mod nodes;

@@ -153,12 +153,14 @@ async fn a_daemon_stops_when_its_input_is_created_again_and_shows_where_it_crash
     second.host.daemons().start("one").await.unwrap();
     second.read("totals", 12).await;
     let running = first.until("one", |daemon| daemon.phase == "running").await;
-    assert_eq!((running.read, running.output_at), (vec![7], 12));
+    assert_eq!((&running.read, running.output_at), (&vec![7], 12));
 
     let nodes = [first.node.node_id(), second.node.node_id()];
     let next = nodes.into_iter().find(|node| running.host != Some(node.0)).unwrap();
-    first.host.daemons().move_to("one", next).await.unwrap();
+    first.host.daemons().move_if_unchanged(running.clone(), next).await.unwrap();
     first.until("one", |daemon| daemon.host == Some(next.0) && daemon.phase == "running").await;
+    let stale = first.host.daemons().stop_if_unchanged(running).await.unwrap_err();
+    assert!(stale.to_string().contains("moved"), "{stale}");
     first.append("in/one", &["c", "crash", "c"]).await;
     let is_meant = |daemon: &DaemonInfo| {
         daemon.reason.as_ref().is_some_and(|reason| reason.starts_with("event 8 of in/one: "))

@@ -4,6 +4,7 @@ use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_console_ui::text::visible;
 use aspen_console_ui::{Form, Page, PageResult, Stop, Visit, button, done, hidden, table};
 use maud::html;
+use net_daemons::DaemonInfo;
 use net_types::NodeId;
 
 use super::{about, address, info};
@@ -43,9 +44,9 @@ async fn confirm(
     page: Page,
     effect: &str,
     verb: &str,
-) -> Result<(), Stop> {
+) -> Result<DaemonInfo, Stop> {
     let (daemon, members) = (info(visit, &name_of(form)?).await?, Members::of(visit).await?);
-    let version = format!("{:?} {}", daemon.host, daemon.program);
+    let version = format!("{:?} {}", daemon.host, daemon.settings.program);
     if !daemon.is_wanted || form.is_confirmed() && form.text("version")? != version {
         return Err(ApiError::new(
             ErrorCode::Conflict,
@@ -57,7 +58,8 @@ async fn confirm(
         page,
         html! { p { (effect) } (about(visit, &members, &daemon)) (hidden("version", version)) },
         verb,
-    )
+    )?;
+    Ok(daemon)
 }
 
 pub(super) async fn move_to(visit: Visit, form: Form) -> PageResult {
@@ -70,16 +72,16 @@ pub(super) async fn move_to(visit: Visit, form: Form) -> PageResult {
     let effect = format!(
         "The daemon takes its state to {target}, and loses no event. It is then pinned there: rebalancing no longer moves it."
     );
-    confirm(&visit, &form, page, &effect, "Move").await?;
+    let seen = confirm(&visit, &form, page, &effect, "Move").await?;
     audit(&visit, format!("move the daemon {name} to {target}")).await?;
-    daemons.move_to(&name, NodeId(to)).await.map_err(failed)?;
+    daemons.move_if_unchanged(seen, NodeId(to)).await.map_err(failed)?;
     done(&address(&name, ""), &format!("Asked the daemon to move to {target}."))
 }
 
 pub(super) async fn stop(visit: Visit, form: Form) -> PageResult {
     let name = name_of(&form)?;
     let page = under(format!("Stop {name}?"), &name).command(["daemon", "stop", &name]);
-    confirm(
+    let seen = confirm(
         &visit,
         &form,
         page,
@@ -88,7 +90,7 @@ pub(super) async fn stop(visit: Visit, form: Form) -> PageResult {
     )
     .await?;
     audit(&visit, format!("stop the daemon {name}")).await?;
-    daemons(&visit, &name)?.stop(&name).await.map_err(failed)?;
+    daemons(&visit, &name)?.stop_if_unchanged(seen).await.map_err(failed)?;
     done(&address(&name, ""), "Asked the daemon to stop.")
 }
 

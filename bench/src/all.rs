@@ -1,6 +1,7 @@
 //! `bench all`: prepares and runs measurements, each in a process of its own, and saves each result at once.
 //!
-//! A failure replaces the row's figure with its reason. A row that was skipped or interrupted stays as it was.
+//! A failure replaces the row's figure with its reason. A row that was skipped, interrupted or not prepared
+//! stays as it was.
 
 mod child;
 pub(crate) mod files;
@@ -29,7 +30,8 @@ pub(crate) struct Options {
     /// Leave out these measurements or groups, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     skip: Vec<String>,
-    /// Leave out the measurements that have a figure from today (UTC) and this machine
+    /// Leave out the measurements that have a figure from today (UTC) and this machine. Short rounds count only
+    /// with --quick
     #[arg(long = "continue")]
     is_continued: bool,
     /// Use fewer and shorter rounds
@@ -51,14 +53,25 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let mut chosen = catalog::select(&options.names, &options.skip)?;
     let mut runner = Runner::new(options.quick)?;
     chosen.retain(|it| !(options.is_continued && runner.is_done(it)));
+    if chosen.is_empty() {
+        eprintln!("Nothing is left to measure.");
+        return Ok(());
+    }
     listen_for_stop()?;
     for (number, measurement) in (1..).zip(&chosen) {
         eprintln!("[{number}/{}] {}: {}", chosen.len(), measurement.name, measurement.about);
-        let (begun, output) = (Instant::now(), runner.measure(measurement));
+        let begun = Instant::now();
+        let output = runner.prepare(measurement).map(|()| runner.measure(measurement));
         if STOP.load(Ordering::Relaxed) {
             return Err("interrupted. Earlier results are saved; add --continue to go on".into());
         }
-        measurement.rows().for_each(|row| runner.record(row, &output));
+        match output {
+            Ok(output) => measurement.rows().for_each(|row| runner.record(row, &output)),
+            Err(reason) => {
+                println!("  {}  cannot prepare {reason}", measurement.name);
+                runner.failed.push(measurement.name);
+            }
+        }
         files::save(&runner.results)?;
         eprintln!("  took {} s", begun.elapsed().as_secs());
     }
@@ -88,13 +101,16 @@ impl Runner {
 
     fn is_done(&self, measurement: &Measurement) -> bool {
         let is_fresh = |it: &Record| {
-            it.date == self.date && it.machine == self.machine && it.figure().is_some()
+            let is_thorough = self.is_quick || it.conditions.is_empty();
+            is_thorough
+                && it.date == self.date
+                && it.machine == self.machine
+                && it.figure().is_some()
         };
         measurement.rows().all(|row| self.results.0.get(row.name).is_some_and(is_fresh))
     }
 
-    /// The output of a measurement, or the reason of its failure.
-    fn measure(&mut self, measurement: &Measurement) -> Result<String, String> {
+    fn prepare(&mut self, measurement: &Measurement) -> Result<(), String> {
         for need in measurement.needs {
             let prepared = self.prepared.entry(need).or_insert_with(|| {
                 eprintln!("  preparing {need}");
@@ -106,6 +122,11 @@ impl Runner {
             });
             prepared.as_ref().map_err(|reason| format!("{need}: {reason}"))?;
         }
+        Ok(())
+    }
+
+    /// The output of a measurement, or the reason of its failure.
+    fn measure(&self, measurement: &Measurement) -> Result<String, String> {
         // Earlier writes must not slow the syncs of this measurement.
         rustix::fs::sync();
         let mut command = Command::new(std::env::current_exe().unwrap());

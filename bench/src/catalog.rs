@@ -43,7 +43,7 @@ pub(crate) const GROUPS: &[(&str, &[Measurement])] = &[
 /// The first table and the chart: common tasks that have a well-known peer.
 pub(crate) const HEADLINES: &[Headline] = &[
     ("rpc-tonic", "Call a service, 64 calls at once"),
-    ("publish-router", "Publish small events"),
+    ("publish-router", "Publish events through a router"),
     ("log-replicate", "Append to a replicated log"),
     ("kv-write-64", "Write keys, 64 clients"),
     ("kv-read-64", "Read keys, 64 clients"),
@@ -67,7 +67,7 @@ pub(crate) fn measurements() -> impl Iterator<Item = (&'static str, &'static Mea
 
 pub(crate) fn find(name: &str) -> Result<&'static Measurement, String> {
     let found = measurements().map(|(_, it)| it).find(|it| it.name == name);
-    found.ok_or_else(|| format!("no measurement is called {name:?}. `bench list` shows the names"))
+    found.ok_or_else(|| format!("no measurement is called {name:?}. `bench list` shows the names, and `bench all GROUP` runs a group"))
 }
 
 impl Measurement {

@@ -169,7 +169,7 @@ impl Requests {
                 }
                 Attempt::Refused(error) if attempts.may_have_new_id(&error) => {
                     attempts.ids += 1;
-                    Box::pin(self.probe_revision(peer, until)).await;
+                    self.probe_revision(peer, until).await;
                     (id, body) = self.replace_id(id, &body)?;
                     continue;
                 }

@@ -112,7 +112,7 @@ impl Routing {
             (peers.entity(peer), peers.dial(peer))
         };
         if let Some(addr) = dial {
-            Box::pin(self.connect(&addr, until)).await?;
+            self.connect(&addr, until).await?;
         }
         if let Some(other) = lock(&self.peers).use_session(entity) {
             self.node.disconnect(other);

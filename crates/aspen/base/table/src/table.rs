@@ -42,6 +42,7 @@ pub struct Table<K: 'static, V: 'static> {
     union: Option<&'static str>,
     key_columns: usize,
     part_of: Option<(&'static str, PartRole)>,
+    named_by: Option<fn(K) -> String>,
     aliases: Option<AliasesOf<K, V>>,
     credentials: Option<(&'static str, CredentialOf<K, V>)>,
     columns: &'static [Column<K, V>],
@@ -135,6 +136,7 @@ impl<K, V> Table<K, V> {
             union: None,
             key_columns: 0,
             part_of: None,
+            named_by: None,
             aliases: None,
             credentials: None,
             columns: &[],
@@ -190,6 +192,12 @@ impl<K, V> Table<K, V> {
     #[must_use]
     pub const fn known_as(self, kind: &'static str) -> Self {
         Self { kind: Some(kind), ..self }
+    }
+
+    /// Gives health another name for that thing. Neighbouring rows with one name count as one thing.
+    #[must_use]
+    pub const fn named_by(self, name: fn(K) -> String) -> Self {
+        Self { named_by: Some(name), ..self }
     }
 
     /// Lets users restore single things of a kind, such as a `bucket`, from a backup. The first part of each
@@ -336,6 +344,9 @@ pub trait AnyTable: Send + Sync {
     /// See [`Table::known_as`].
     fn kind(&self) -> Option<&'static str>;
 
+    /// See [`Table::named_by`].
+    fn name_of(&self, key: &Key) -> Option<String>;
+
     /// See [`Table::part_of`].
     fn owner(&self) -> Option<(&'static str, PartRole)>;
 
@@ -400,6 +411,10 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
 
     fn owner(&self) -> Option<(&'static str, PartRole)> {
         self.part_of
+    }
+
+    fn name_of(&self, key: &Key) -> Option<String> {
+        Some(self.named_by?(self.parse(key)?))
     }
 
     fn has_aliases(&self) -> bool {

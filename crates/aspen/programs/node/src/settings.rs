@@ -457,8 +457,8 @@ fn timing(
         let text = "must be below half of --election-timeout-max-ms";
         return Err(value("--heartbeat-interval-ms", text));
     }
-    if max > 60_000 {
-        return Err(value("--election-timeout-max-ms", "at most 60000"));
+    if !(300..=60_000).contains(&max) {
+        return Err(value("--election-timeout-max-ms", "from 300 to 60000"));
     }
     let ms = Duration::from_millis;
     Ok(Timing { heartbeat: ms(heartbeat), election_min: ms(min), election_max: ms(max) })

@@ -86,6 +86,12 @@ pub const CLOCK_DRIFT_ALERT: Duration = Duration::from_millis(500);
 /// Part of an elapsed time by which the monotonic clocks of two machines may differ: one hundredth, ten times
 /// what they do. A member that tells how far a leader's clock has come leaves it out.
 pub const CLOCK_RATE_MARGIN: u32 = 100;
+/// The least time for which a voter refuses other candidates after it has heard its leader, whatever its
+/// settings.
+pub const MIN_VOTE_PROMISE: Duration = Duration::from_millis(150);
+/// Time for which a quorum's answer lets the leader read alone. It is a little below [`MIN_VOTE_PROMISE`], and
+/// no setting, since voters may have other timeouts than their leader, or restart with shorter ones.
+pub const READ_LEASE: Duration = Duration::from_millis(140);
 /// Time for which the answer to a change waits until the member that the client asked has applied the change
 /// too.
 pub const APPLY_PATIENCE: Duration = Duration::from_secs(1);

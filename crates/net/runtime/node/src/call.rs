@@ -102,8 +102,7 @@ impl MeshNode {
         options: CallOptions,
     ) -> Result<RpcReply, RpcError> {
         let started = match self.start(peer, service, &body, &options) {
-            // Boxed, so that calls with a session do not carry this large future.
-            Ok(None) => Box::pin(self.connect_and_start(peer, service, &body, options)).await,
+            Ok(None) => self.connect_and_start(peer, service, &body, options).await,
             Ok(Some(started)) => Ok(started),
             Err(error) => Err(error),
         };

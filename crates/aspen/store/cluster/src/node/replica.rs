@@ -137,7 +137,7 @@ impl Forwarding {
             return Err(ApiError::not_leader(None));
         }
         let body = RequestFrame::passed_on(&request, id.unwrap_or(RequestId::NONE));
-        let answer = Box::pin(self.ask_leader(&leader, body)).await?;
+        let answer = self.ask_leader(&leader, body).await?;
         Response::<R::Reply>::decode(answer).map_err(|error| unreadable_answer(&error))?.result
     }
 

@@ -21,7 +21,7 @@ use super::search::VoterProbe;
 use super::upkeep::{Leftovers, Upkeep};
 use super::write::Proposer;
 use crate::condition::ensure;
-use crate::limits::MAX_APPEND_ENTRIES;
+use crate::limits::{MAX_APPEND_ENTRIES, MIN_VOTE_PROMISE};
 use crate::net::{
     Greeter, MAX_ENTRIES_BYTES, PassedTimes, Peers, RaftDialer, RaftService, Start, Transport,
     Trust,
@@ -42,6 +42,12 @@ const BAD_TIMING: &str = "the heartbeat interval must be shorter than half of th
 
 fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
     let timing = config.timing.raft();
+    if config.timing.lease() < MIN_VOTE_PROMISE {
+        let least = 2 * MIN_VOTE_PROMISE;
+        return Err(StartError::Config(format!(
+            "the longest election timeout must be at least {least:?}"
+        )));
+    }
     let raft = Config {
         cluster_name: "aspen".into(),
         heartbeat_interval: timing.heartbeat,

@@ -180,6 +180,21 @@ async fn a_lease_read_needs_no_other_task_until_the_lease_ends_or_is_given_up() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_with_a_longer_timeout_than_its_voters_reads_no_old_value() {
+    let mut cluster = TestCluster::unformed(3).await;
+    let [election_min, election_max] = [20, 40].map(Duration::from_secs);
+    cluster.stop(1).await;
+    cluster.start_with(1, Timing { election_min, election_max, ..Timing::default() }).await;
+    let cluster = cluster.form().await;
+    put(&cluster.nodes[&1], "a", "old").await.unwrap();
+    cluster.mesh.cut(1, 2);
+    cluster.mesh.cut(1, 3);
+    let new = until(|| [2, 3].into_iter().find(|n| cluster.nodes[n].is_leader())).await;
+    put(&cluster.nodes[&new], "a", "new").await.unwrap();
+    get_at(&cluster.nodes[&1], "a", Consistency::Lease).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_minority_acknowledges_nothing_and_still_shows_what_it_has() {
     let cluster = TestCluster::formed(3).await;
     put(&cluster.nodes[&1], "a", "1").await.unwrap();

@@ -9,7 +9,7 @@ use aspen_api::{ErrorCode, MemberId};
 use aspen_cluster::disk::{Disk, MemoryDisk};
 use aspen_cluster::log::{LogOptions, WriterDrive};
 use aspen_cluster::{
-    Blocking, CheckpointPolicy, ClusterConfig, ClusterNode, Transport, TransportError,
+    Blocking, CheckpointPolicy, ClusterConfig, ClusterNode, Timing, Transport, TransportError,
     TransportFuture,
 };
 use bytes::Bytes;
@@ -158,8 +158,12 @@ impl TestCluster {
 
     /// A cluster of `count` voters, led by node 1.
     pub(crate) async fn formed(count: u64) -> Self {
-        let cluster = Self::unformed(count).await;
-        let first = &cluster.nodes[&1];
+        Self::unformed(count).await.form().await
+    }
+
+    /// Makes all nodes voters, led by node 1.
+    pub(crate) async fn form(self) -> Self {
+        let (first, count) = (&self.nodes[&1], self.nodes.len() as u64);
         first.init().await.unwrap();
         for n in 2..=count {
             first.add_learner(MemberId(n), addr(n)).await.unwrap();
@@ -168,13 +172,18 @@ impl TestCluster {
             let voters: Vec<_> = (1..=count).map(MemberId).collect();
             first.change_membership(&voters).await.unwrap();
         }
-        cluster
+        self
     }
 
     /// Starts node `n` on its disk.
     pub(crate) async fn start(&mut self, n: u64) -> &ClusterNode {
+        self.start_with(n, Timing::default()).await
+    }
+
+    pub(crate) async fn start_with(&mut self, n: u64, timing: Timing) -> &ClusterNode {
         let disk = self.disks.entry(n).or_default().clone();
-        let node = ClusterNode::start(config(n, Arc::new(disk)), self.mesh.end(n)).await.unwrap();
+        let config = ClusterConfig { timing, ..config(n, Arc::new(disk)) };
+        let node = ClusterNode::start(config, self.mesh.end(n)).await.unwrap();
         self.mesh.attach(n, &node);
         self.nodes.insert(n, node);
         &self.nodes[&n]

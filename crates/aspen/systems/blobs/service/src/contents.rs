@@ -125,7 +125,7 @@ impl Need<'_> {
                 let parts = text(&self.row.key).split_off(table.prefix().len());
                 let alias = parts.split('/').next().and_then(|id| aliases.get(id)).cloned();
                 match table.kind() {
-                    Some(kind) => (kind, alias.unwrap_or(parts)),
+                    Some(kind) => (kind, table.name_of(&self.row.key).or(alias).unwrap_or(parts)),
                     None => ("row", format!("{}/{parts}", table.name())),
                 }
             }

@@ -84,7 +84,8 @@ async fn needed(site: &Site) -> Result<Needed, ApiError> {
         let page = site.store.scan(scan.clone()).await?;
         next = scan.next(&page);
         for row in &page.entries {
-            if PAUSES.parse(&row.key).is_some() {
+            // A restored backup contains its own pause.
+            if PAUSES.parse(&row.key).is_some() && row.item.mod_revision > site.era().await? {
                 return Ok(Needed::default());
             }
             let held = HOLDS.parse(&row.key).and_then(|(blob, _)| blob.parse::<BlobHash>().ok());

@@ -192,6 +192,7 @@ impl<'s> Term<'s> {
         job_table.last_number = job_table.last_number.max(site.era().await?.0);
         job_table.now_ms = site.member.wall().0;
         job_table.renew_all();
+        job_table.inherit_logs();
         let (queued, mut workers): (_, Workers) = Default::default();
         workers.is_quiet = site.is_quiet().await?;
         Ok(Self {
@@ -291,7 +292,8 @@ impl<'s> Term<'s> {
         let Self { job_table, workers, queued, were_requests_left_out, .. } = self;
         // The job table's own work comes first, so that a flood of requests cannot starve it. But it fills only
         // every second transaction, so that one team's 100,000 timers or dependents hold up no other team.
-        if !*were_requests_left_out {
+        let has_served = !*were_requests_left_out;
+        if has_served {
             settled.iter().for_each(|number| job_table.settle(*number));
             job_table.run_timers();
             workers.serve(job_table);
@@ -301,6 +303,11 @@ impl<'s> Term<'s> {
             && let Some(command) = queued.pop_front()
         {
             (command.apply)(job_table, workers);
+        }
+        if has_served && job_table.has_successors_to_wake() {
+            // They may have a higher priority than the ready jobs. The next turn serves workers after waking
+            // them.
+            job_table.draft.close();
         }
         workers.serve(job_table);
     }

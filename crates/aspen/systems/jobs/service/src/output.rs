@@ -125,6 +125,13 @@ impl JobService {
             let found = reads::find(store, team, &read.id, 0, |_| true).await?;
             let mut updates = self.live_log(team, &found.row).await?;
             let (stored, is_final) = (found.row.job.log_bytes, found.row.job.status.is_final());
+            let is_unknown = updates
+                .as_ref()
+                .is_some_and(|live| live.borrow().is_unknown(self.site.member.wall().0));
+            if is_unknown && read.wait_ms == 0 && read.from <= stored {
+                let text = "the new leader waits for the job's newest output; try again";
+                return Err(ApiError::new(ErrorCode::ServiceUnavailable, text));
+            }
             let live = updates.as_mut().map(|live| live.borrow_and_update().after(stored));
             let live = live.unwrap_or_default();
             let wait_ms = until.saturating_duration_since(Instant::now()).as_millis() as u64;

@@ -39,7 +39,8 @@ pub(crate) const LOGS: Table<(Hex, Hex), LogPage> =
             LogPage::InBlob { blob, .. } => vec![blob.0],
             LogPage::Inline { .. } => Vec::new(),
         })
-        .known_as("job log");
+        .known_as("job log")
+        .named_by(|(Hex(job), _)| format!("job number {job}"));
 /// The name that keeps the blobs of logs.
 pub(crate) const LOG_BLOBS: &str = "job-logs";
 /// The numbers of jobs, by [`idempotency`].

@@ -7,20 +7,29 @@
 use std::sync::atomic::Ordering;
 
 use aspen_api::ApiError;
-use openraft::ServerState;
+use openraft::{Instant as _, RaftMetrics, ServerState};
 
-use super::{Consensus, Leadership};
+use super::Consensus;
 use crate::condition::stopped;
-use crate::types::entry_id;
+use crate::limits::READ_LEASE;
+use crate::types::{Types, entry_id};
 
 impl Consensus {
+    /// Whether a quorum still refuses other candidates. openraft's own lease assumes equal settings.
+    pub(in crate::node) fn is_promised(&self, metrics: &RaftMetrics<Types>) -> bool {
+        let (own, answered) = (self.own().0, metrics.last_quorum_acked);
+        metrics.current_leader == Some(own)
+            && (metrics.membership_config.voter_ids().eq([own])
+                || answered.is_some_and(|at| at.elapsed() < READ_LEASE))
+    }
+
     /// Whether no other node can lead now, and the state has all committed entries.
     pub(in crate::node) fn holds_lease(&self) -> bool {
         let leading = self.metrics(|metrics| {
             let leads = metrics.running_state.is_ok()
                 && metrics.state == ServerState::Leader
                 && metrics.membership_config.voter_ids().any(|id| id == self.own().0)
-                && self.leadership(metrics) == Leadership::Own { is_answered: true };
+                && self.is_promised(metrics);
             let applied = metrics.last_applied.as_ref().map(entry_id);
             applied.filter(|id| leads && id.term == metrics.current_term)
         });

@@ -17,7 +17,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::Semaphore;
 
 use super::consensus::Consensus;
-use super::errors::of_read;
+use super::errors::{not_leader, of_read};
 use super::search::VoterProbe;
 use crate::condition::{stopped, unavailable};
 use crate::limits::MAX_READS_APART;
@@ -71,8 +71,11 @@ impl Reader {
             Consistency::Lease if self.lease_holds().await? => Ok(()),
             Consistency::Lease | Consistency::Linearizable => {
                 let (consensus, voter_probe) = (self.consensus.clone(), self.voter_probe.clone());
-                let confirm = move || confirm(consensus.clone(), voter_probe.clone());
-                Box::pin(self.barrier.wait(&self.consensus.runtime, confirm)).await
+                self.barrier
+                    .wait(&self.consensus.runtime, move || {
+                        confirm(consensus.clone(), voter_probe.clone())
+                    })
+                    .await
             }
         }
     }
@@ -88,7 +91,11 @@ impl Reader {
             tokio::task::coop::consume_budget().await;
             return Ok(true);
         }
-        match Box::pin(self.consensus.raft.ensure_linearizable(ReadPolicy::LeaseRead)).await {
+        if !self.consensus.metrics(|metrics| self.consensus.is_promised(metrics)) {
+            self.consensus.raft.as_leader().map_err(|forward| not_leader(&forward))?;
+            return Ok(false);
+        }
+        match self.consensus.raft.ensure_linearizable(ReadPolicy::LeaseRead).await {
             Ok(_) => Ok(true),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Ok(false),
             Err(error) => Err(of_read(&error)),

@@ -105,8 +105,7 @@ impl Proposer {
         command.admit()?;
         let runtime = &self.consensus.runtime;
         if runs_on(runtime) {
-            // Boxed, since each layer above would copy this large future.
-            return Box::pin(self.commit_here(command, request_id, reach, team)).await;
+            return self.commit_here(command, request_id, reach, team).await;
         }
         // A proposal holds a slot of the group commit. On a busy runtime it would keep all others waiting.
         let (proposer, mut task) = (self.clone(), JoinSet::new());

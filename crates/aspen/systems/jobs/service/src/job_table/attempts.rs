@@ -318,7 +318,7 @@ impl JobTable {
             && at <= self.now_ms
             && self.draft.has_room()
         {
-            self.close_log(number);
+            self.abandon_log(number);
             let Some(mut open) = self.take_out(number) else { break };
             match open.row.lease.clone() {
                 Some(lease) => self.expire(open, &lease),

@@ -158,6 +158,12 @@ impl JobTable {
         }
     }
 
+    /// Whether the next turn may make jobs ready that have waited for a finished job.
+    pub(crate) fn has_successors_to_wake(&self) -> bool {
+        let is_woken = |index: &Index| matches!(index, Index::After { .. } | Index::Line { .. });
+        !self.unsettled.is_empty() || self.backlog.heads.keys().any(is_woken)
+    }
+
     /// When the next parked job is due.
     pub(super) fn next_parked_ms(&self) -> Option<u64> {
         let due = self.backlog.heads.iter().filter(|(index, _)| matches!(index, Index::Due { .. }));

@@ -264,6 +264,10 @@ impl JobTable {
                 self.fetch(id.number)?;
                 self.take_out(id.number);
             }
+            JobStatus::Failed | JobStatus::Cancelled if self.is_awaited(id.number) => {
+                let text = "the jobs that wait for this job are still being ended; try again";
+                return Err(ApiError::new(ErrorCode::ServiceUnavailable, text));
+            }
             JobStatus::Failed | JobStatus::Cancelled => {
                 self.check_quota(team, &[&id.job_type])?;
                 self.ensure_retry(team, &row)?;
@@ -271,7 +275,6 @@ impl JobTable {
                 row.team = team.clone();
                 self.draft.delete(rows::jobs(row.job.status), &Hex(id.number), 0);
                 self.list_as_loaded(id.number);
-                self.set_head(Index::After { number: id.number }, None);
                 // Dead letters are kept for longer than the jobs that they waited for.
                 row.awaited.retain(|number| {
                     self.is_open(*number) || self.draft.final_status(*number).is_some()
@@ -293,15 +296,19 @@ impl JobTable {
         Ok(job)
     }
 
+    /// Whether some dependents of a finished job have yet to learn its outcome.
+    fn is_awaited(&self, number: u64) -> bool {
+        seconds(&self.dependents, number).next().is_some()
+            || self.backlog.heads.contains_key(&Index::After { number })
+    }
+
     /// Removes a finished job. It must have finished by `finished_by_ms`.
     pub(crate) fn remove(&mut self, id: &JobId, finished_by_ms: u64) -> Result<(), ApiError> {
         let mut row = self.find(id)?;
         if row.job.finished_ms.is_none_or(|finished_ms| finished_ms > finished_by_ms) {
             return Err(conflict(&row.job, "cancel it first"));
         }
-        if seconds(&self.dependents, id.number).next().is_some()
-            || self.backlog.heads.contains_key(&Index::After { number: id.number })
-        {
+        if self.is_awaited(id.number) {
             return Err(conflict(&row.job, "other jobs still wait for it. Try again"));
         }
         self.count_finished(&row, false);

@@ -26,6 +26,10 @@ use crate::work::{ReportJob, Reported};
 use crate::{Progress, Shares, Team, invalid};
 
 const PAGE: u64 = JOB_LOG_PAGE_BYTES as u64;
+/// Time in which a worker repeats its unstored output to a new leader.
+const REPEAT_MS: u64 = 5_000;
+const LOSS_NOTE: &[u8] =
+    b"\n[output may be missing here: the leader changed, and the worker was lost]\n";
 
 /// The end of a running job's log.
 #[derive(Clone, Default)]
@@ -35,9 +39,16 @@ pub(crate) struct LiveLog {
     bytes: Bytes,
     /// When it began at that place.
     since_ms: u64,
+    /// Whether the attempt began under an earlier leader, and this leader has got none of its output.
+    is_inherited: bool,
 }
 
 impl LiveLog {
+    /// Whether the worker may be about to repeat output that the last leader had.
+    pub(crate) fn is_unknown(&self, now_ms: u64) -> bool {
+        self.is_inherited && now_ms.abs_diff(self.since_ms) < REPEAT_MS
+    }
+
     /// The bytes that continue a log with so many stored bytes.
     pub(crate) fn after(&self, stored: u64) -> Bytes {
         let known = stored.checked_sub(self.at).unwrap_or(u64::MAX);
@@ -188,9 +199,25 @@ impl JobTable {
             let bytes = Bytes::copy_from_slice(if has_news { bytes } else { &known });
             shares.count(&row.team, live.bytes.len(), false);
             shares.count(&row.team, bytes.len(), true);
-            *live = LiveLog { at, bytes, since_ms };
+            *live = LiveLog { at, bytes, since_ms, is_inherited: false };
             has_news
         });
+    }
+
+    /// Notes that the live logs of all running jobs have ended with the last leader.
+    pub(crate) fn inherit_logs(&mut self) {
+        let log = LiveLog { since_ms: self.now_ms, is_inherited: true, ..LiveLog::default() };
+        self.live
+            .logs
+            .extend(self.held.iter().map(|(_, job)| (*job, watch::Sender::new(log.clone()))));
+    }
+
+    /// Like [`JobTable::close_log`], for an attempt whose worker is silent.
+    pub(super) fn abandon_log(&mut self, number: u64) {
+        if self.live.logs.get(&number).is_some_and(|live| live.borrow().is_inherited) {
+            self.append_unsaved(number, LOSS_NOTE);
+        }
+        self.close_log(number);
     }
 
     /// The live log of a job, if the job runs. It closes when the attempt ends.

@@ -209,3 +209,16 @@ async fn live_output_costs_no_write_and_outlasts_the_leader_and_then_the_worker(
     let log = read(0, 0).await;
     assert_eq!((log.job.crashes, log.bytes), (1, "line\n".repeat(20).into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_tells_of_output_that_was_lost_with_the_leader_and_the_worker() {
+    let (node, _) = start().await;
+    let (id, worker) = (node.submit(new_job()).await, worker(&node.site, 1));
+    let task = next(&worker).await;
+    task.log(b"line\n");
+    sleep(seconds(1)).await;
+    drop(worker);
+    node.new_term();
+    sleep(seconds(60)).await;
+    assert!(whole_log(&node, &id).await.1.starts_with(b"\n[output may be missing"));
+}

@@ -41,3 +41,18 @@ fn the_delays_of_parked_jobs_keep_their_length_when_the_clock_is_set_back() {
         assert_eq!(world.job_table.counts().next().unwrap().of(JobStatus::Pending), pending);
     }
 }
+
+#[test]
+fn a_retry_waits_until_all_dependents_have_the_same_outcome() {
+    let (mut world, job) = (world(0, &[]), NewJob::new(job_type(), ""));
+    let id = JobId { job_type: job_type(), number: 1 };
+    for jobs in [vec![job.clone()], vec![NewJob { after: vec![id.clone()], ..job }; 20]] {
+        world.turn(|world| _ = world.job_table.submit(&ADMIN, jobs).unwrap());
+    }
+    world.turn(|world| _ = world.job_table.cancel(&id, None).unwrap());
+    assert!(world.job_table.has_successors_to_wake());
+    world.turn(|world| _ = world.job_table.retry(&ADMIN, &id).unwrap_err());
+    world.catch_up();
+    world.turn(|world| _ = world.job_table.retry(&ADMIN, &id).unwrap());
+    assert_eq!(world.open_rows().len(), 1);
+}

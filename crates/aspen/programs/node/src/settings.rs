@@ -458,7 +458,8 @@ fn timing(
         return Err(value("--heartbeat-interval-ms", text));
     }
     if !(300..=60_000).contains(&max) {
-        return Err(value("--election-timeout-max-ms", "from 300 to 60000"));
+        let text = "from 300 to 60000. Its default is twice --election-timeout-min-ms";
+        return Err(value("--election-timeout-max-ms", text));
     }
     let ms = Duration::from_millis;
     Ok(Timing { heartbeat: ms(heartbeat), election_min: ms(min), election_max: ms(max) })

@@ -40,15 +40,7 @@ fn a_restart_on_the_same_node_keeps_a_move_and_another_host_ends_it() {
 
 #[test]
 fn forged_records_change_nothing_in_any_phase() {
-    let spec = Spec {
-        program: "p".to_owned(),
-        inputs: Vec::new(),
-        output: String::new(),
-        requires: String::new(),
-        is_running: true,
-        target: None,
-        ..Spec::default()
-    };
+    let spec = Spec { program: "p".to_owned(), is_running: true, ..Spec::default() };
     let story = [
         Record::Wanted { spec },
         Record::Claimed { host: 1, incarnation: 1 },

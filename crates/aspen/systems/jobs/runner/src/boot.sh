@@ -11,7 +11,7 @@ version=$(dd if="$1" bs=1 skip=$(($(od -An -tu2 -j526 -N2 "$1") + 512)) count=64
 # The job's user may be unable to read these files, and an upgrade may replace them.
 cat "$1" >kernel
 cat "$2" >keeper
-mkdir -p files/bin files/modules files/root
+mkdir -p files/bin files/modules files/new
 cat "$busybox" >files/bin/busybox
 printf %s "$3" >files/init
 chmod 755 . keeper files/init files/bin/busybox

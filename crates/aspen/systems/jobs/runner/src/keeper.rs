@@ -168,7 +168,7 @@ impl Launch {
     pub(crate) fn removal(&self) -> Vec<String> {
         match self.sandbox.as_ref().map(|sandbox| &sandbox.backend) {
             Some(Backend::Oci(runtime)) => oci::removal(runtime, self),
-            _ => Vec::new(),
+            Some(Backend::Bwrap(_) | Backend::Vm(_)) | None => Vec::new(),
         }
     }
 

@@ -129,9 +129,11 @@ impl Confinement {
                 Ok(Isolation::Vm { kernel, cpus: self.cpus.unwrap_or(1), uses_kvm })
             }
             (Some(Kind::Oci), None, Some(runtime)) => Ok(Isolation::Oci { runtime }),
-            _ => Err(Failure::usage(
-                "these flags come in pairs: --sandbox vm --kernel FILE, or --sandbox oci --runtime COMMAND",
-            )),
+            (None | Some(Kind::Bwrap | Kind::None | Kind::Vm | Kind::Oci), ..) => {
+                Err(Failure::usage(
+                    "these flags come in pairs: --sandbox vm --kernel FILE, or --sandbox oci --runtime COMMAND",
+                ))
+            }
         }
     }
 

@@ -128,7 +128,8 @@ impl Parser<'_> {
     fn atom(&mut self, kind: char) -> io::Result<()> {
         let is_expected = match self.number(4)? {
             0 => self.vertex(kind)?,
-            _ => self.each(Self::edge).map(|()| "elm".contains(kind))?,
+            1 => self.each(Self::edge).map(|()| "elm".contains(kind))?,
+            _ => false,
         };
         ensure(is_expected, "a hunk does something else than it shows")?;
         self.owner().and_then(|_| self.fields("n"))
@@ -244,7 +245,7 @@ impl Outline {
     pub(super) fn allows(&self, &Reference { side, range, is_of_tree, .. }: &Reference) -> bool {
         match side {
             Side::End if !is_of_tree => !self.splits(range.1),
-            _ if !is_of_tree => !self.touches(range),
+            Side::Start | Side::Whole if !is_of_tree => !self.touches(range),
             Side::Start => self.tree.binary_search_by_key(&range.0, |it| it.0).is_ok(),
             Side::End => self.tree.binary_search_by_key(&range.1, |it| it.1).is_ok(),
             Side::Whole => self.tree.binary_search(&range).is_ok(),

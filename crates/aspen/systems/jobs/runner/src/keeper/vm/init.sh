@@ -6,16 +6,16 @@ export PATH=/job/tools/bin:/bin
 if [ "$0" = /init ]; then
     for module in /modules/*; do [ ! -e "$module" ] || insmod "$module" 2>/dev/null || true; done
     options=trans=virtio,version=9p2000.L,msize=512000
-    mount -t 9p -o "$options,cache=loose" root /root || { echo "the kernel lacks 9p, or its modules were not found"; exit 1; }
-    mount -t 9p -o "$options,cache=mmap" uncached /root/job/uncached
+    mount -t 9p -o "$options,cache=loose" root /new || { echo "the kernel lacks 9p, or its modules were not found"; exit 1; }
+    mount -t 9p -o "$options,cache=mmap" uncached /new/job/uncached
     # Other programs change these folders too, and must see the job's writes at once.
-    xargs -0 -r -n 1 sh -c 'mount --bind "/root/job/uncached$0" "/root$0"' </root/job/writable
-    mount -t devtmpfs dev /root/dev
-    mount -t proc proc /root/proc
-    mount -t sysfs sys /root/sys
-    mount -t cgroup2 cgroup /root/sys/fs/cgroup
+    xargs -0 -r -n 1 sh -c 'mount --bind "/new/job/uncached$0" "/new$0"' </new/job/writable
+    mount -t devtmpfs dev /new/dev
+    mount -t proc proc /new/proc
+    mount -t sysfs sys /new/sys
+    mount -t cgroup2 cgroup /new/sys/fs/cgroup
     # bwrap cannot leave the kernel's first root.
-    exec switch_root /root /job/tools/bin/sh /job/tools/init
+    exec switch_root /new /job/tools/bin/sh /job/tools/init
 fi
 
 echo +memory +pids >/sys/fs/cgroup/cgroup.subtree_control

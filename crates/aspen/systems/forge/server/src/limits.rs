@@ -110,6 +110,8 @@ pub const MAX_PIJUL_FRAME_BYTES: u64 = 16 << 20;
 pub const MAX_PIJUL_OUTLINE_ITEMS: usize = 500_000;
 /// Bytes of a file's name in a Pijul change, with its mode and its encoding.
 pub const MAX_PIJUL_NAME_BYTES: u64 = 1_024;
+/// Bytes of the path in a hunk: `PATH_MAX` of Linux.
+pub const MAX_PIJUL_PATH_BYTES: u64 = 4_096;
 /// Changes that all channels of a Pijul repository take together. A list has 115 bytes for each, in memory.
 pub const MAX_PIJUL_LOG_ENTRIES: u64 = 100_000;
 const _: () = assert!(MAX_PIJUL_LOG_ENTRIES * 115 < MAX_GIT_OUTPUT_BYTES as u64);

@@ -8,6 +8,7 @@
 
 mod cache;
 mod http;
+mod names;
 mod outline;
 mod password;
 mod program;
@@ -70,7 +71,7 @@ impl RepoRow {
             false => Ok(()),
             true => Err(invalid(format!(
                 "{name} is a Pijul repository, and this works only with git repositories. Use pijul with the \
-                 address from \"aspen-cli repo show {name}\""
+                 address from \"aspen-cli repo pijul-url {name}\""
             ))),
         }
     }

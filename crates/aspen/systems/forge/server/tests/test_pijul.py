@@ -108,7 +108,6 @@ class Pijul(unittest.TestCase):
         self.work.record("binary", os.urandom(3 << 20).decode("latin-1"))
         self.work.record("empty", "")
         self.work.record("gone")
-        self.work.record("pijul.toml", "")
         self.work("move", "first", "moved")
         (self.work.path / "gone").unlink()
         self.work("record", "-am", "Tidy up")
@@ -198,6 +197,21 @@ class Pijul(unittest.TestCase):
         # The stock program records this name, which leads out of a clone on Windows.
         self.work.record("..\\outside")
         self.assertIn("outside of a clone", self.work("push", "-a", code=1))
+
+    def test_no_writer_chooses_the_settings_of_other_clones(self):
+        self.work.record("pijul.toml", "")
+        self.assertIn("can run commands", self.work("push", "-a", code=1))
+        other = Clone(self.url(1))
+        other.record("first", "# harmless\n")
+        other("move", "first", "pijul.toml")
+        other("record", "-am", "Rename")
+        self.assertIn("can run commands", other("push", "-a", code=1))
+
+    def test_an_edit_may_depend_on_its_file_only_indirectly(self):
+        for lines in ["abc", "abdefc", "abdeghifc", "abdegifc"]:
+            self.work.record("first", "".join(line + "\n" for line in lines))
+        self.work("push", "-a")
+        self.assert_cloned()
 
     def test_conflicts_of_names_and_folders_pass_the_checks(self):
         for name in ["a/b/deep", "c/file", "d/file"]:

@@ -6,6 +6,7 @@
 //!   the current channel, which stays empty, and at the regular end of a session that applies a change.
 //! - It is used only in the repository's turn, by work that runs to its end.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::MetadataExt;
@@ -18,7 +19,7 @@ use data_encoding::BASE32_NOPAD;
 use net_blobs::Part;
 use tokio::time::Instant;
 
-use super::outline::{Outline, Owner};
+use super::outline::{Outline, Owner, UNDECLARED};
 use super::program::{Call, Output, failed};
 use super::{ChannelState, LogEntry, channel_id};
 use crate::cache::{Position, remove};
@@ -256,7 +257,27 @@ impl<'e> Cache<'e> {
                 return Err(refused("it would make a file's name of unchecked bytes"));
             }
         }
-        Ok(())
+        match self.depends_on_creators(outline, deadline).await? {
+            true => Ok(()),
+            false => Err(refused(UNDECLARED)),
+        }
+    }
+
+    /// Whether a change depends, also indirectly, on the changes that have added its files. A dependency that
+    /// edits the same file has passed this check, so the search is short for an honest change.
+    async fn depends_on_creators(&self, outline: Outline, deadline: Instant) -> ApiResult<bool> {
+        let (mut missing, mut seen) =
+            (&outline.creators - &outline.dependencies, outline.dependencies);
+        let mut queue: VecDeque<_> = seen.iter().copied().collect();
+        while !missing.is_empty() {
+            let Some(hash) = queue.pop_front() else { return Ok(false) };
+            let Outline { dependencies, creators, .. } = self.outline_of(hash, deadline).await?;
+            for found in dependencies.iter().chain(&creators) {
+                missing.remove(found);
+            }
+            queue.extend(dependencies.into_iter().filter(|hash| seen.insert(*hash)));
+        }
+        Ok(true)
     }
 
     /// The outline of a change that the repository must have.
@@ -289,6 +310,9 @@ impl<'e> Cache<'e> {
     ) -> ApiResult<Option<ChannelState>> {
         let rejected = |why: &str| match why.contains("(os error") {
             true => failed(why),
+            false if why.contains("panicked at") => {
+                invalid(format!("pijul crashes on the change {change}; record it again"))
+            }
             false => invalid(format!(
                 "pijul rejects the change {change}: {why}. Pull first. If others have built on a change, \
                  record a new one and do not amend it"

@@ -1,22 +1,27 @@
 //! The checks of a change that `pijul` lacks. Its client writes any name, also `..` and `.pijul`.
 //!
 //! A repository is a graph. A vertex is a range of a change's contents. Vertices of the *tree* are names, or
-//! empty ones that stand for files and folders. The paths in hunks are only comments.
+//! empty ones that stand for files and folders. The paths in hunks do not decide what they change.
 //!
 //! Invariants:
 //! - Each new name is harmless, and no reference splits a name.
 //! - Edges of the tree join only whole vertices of the tree, and no other edge leads into the tree. `pijul`
 //!   repairs the tree along any edges, and would make a name of a line of text.
 //! - New names and lines stand only in fields that `pijul change` shows.
+//! - A change refers only to its dependencies. The node has the changes of all channels, but a clone does not.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 
 use tokio::time::Instant;
 
+use super::names::{check_name, check_path};
 use super::sections::{Section, ensure, sections};
-use crate::limits::{MAX_PIJUL_NAME_BYTES, MAX_PIJUL_OUTLINE_ITEMS};
+use crate::limits::{MAX_PIJUL_NAME_BYTES, MAX_PIJUL_OUTLINE_ITEMS, MAX_PIJUL_PATH_BYTES};
 
+/// Why a change with too few dependencies is rejected.
+pub(super) const UNDECLARED: &str = "it uses a change that is not among its dependencies";
 /// The flag of an edge or a vertex of the tree.
 const OF_TREE: u64 = 16;
 /// The flag of an edge that points backwards.
@@ -25,10 +30,10 @@ const REVERSED: u64 = 32;
 ///
 /// | | | | |
 /// |---|---|---|---|
-/// | `t` a text | `n` a number | `e` edges | `l` lines, or edges |
+/// | `t` a text, `p` a path | `n` a number | `e` edges | `l` lines, or edges |
 /// | `f` a name | `m` a name, or edges | `i` a file or folder | `r` the empty name of a root |
 const HUNKS: [&str; 13] =
-    ["emt", "eEtT", "eEtT", "fiLtT", "et", "et", "ltnT", "lltnT", "ltn", "etn", "etnT", "ri", "ee"];
+    ["emp", "eEpT", "eEpT", "fiLpT", "ep", "ep", "lpnT", "llpnT", "lpn", "epn", "epnT", "ri", "ee"];
 
 /// The change that has a vertex.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,9 +64,12 @@ pub(super) struct Outline {
     tree: Vec<(u64, u64)>,
     lines: Vec<(u64, u64)>,
     pub(super) references: Vec<Reference>,
+    pub(super) dependencies: BTreeSet<[u8; 32]>,
+    /// The changes that have added the edited files. They may be indirect dependencies.
+    pub(super) creators: BTreeSet<[u8; 32]>,
 }
 
-fn number(input: &mut impl Read, bytes: usize) -> io::Result<u64> {
+pub(super) fn number(input: &mut impl Read, bytes: usize) -> io::Result<u64> {
     let mut number = [0; 8];
     input.read_exact(&mut number[..bytes]).map(|()| u64::from_le_bytes(number))
 }
@@ -82,8 +90,10 @@ impl Parser<'_> {
 
     fn each(&mut self, item: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
         (0..self.number(8)?).try_for_each(|_| {
-            let Outline { tree, lines, references } = &self.outline;
-            let has_room = tree.len() + lines.len() + references.len() < MAX_PIJUL_OUTLINE_ITEMS;
+            let Outline { tree, lines, references, dependencies, creators } = &self.outline;
+            let items =
+                tree.len() + lines.len() + references.len() + dependencies.len() + creators.len();
+            let has_room = items < MAX_PIJUL_OUTLINE_ITEMS;
             ensure(has_room, "it has too many edits; record several smaller ones")?;
             item(self)
         })
@@ -94,10 +104,25 @@ impl Parser<'_> {
             match kind {
                 _ if kind.is_uppercase() && self.number(1)? == 0 => {}
                 't' | 'T' => self.number(8).and_then(|bytes| skip(&mut self.input, bytes))?,
+                'p' => self.path()?,
                 'n' => skip(&mut self.input, 8)?,
                 _ => self.atom(kind.to_ascii_lowercase())?,
             }
         }
+        Ok(())
+    }
+
+    fn path(&mut self) -> io::Result<()> {
+        let bytes = self.number(8)?;
+        ensure(bytes <= MAX_PIJUL_PATH_BYTES, "a path is too long")?;
+        check_path(&io::read_to_string((&mut self.input).take(bytes))?)
+    }
+
+    fn dependency(&mut self) -> io::Result<()> {
+        let Owner::Other(hash) = self.hash()? else {
+            return Err(io::Error::other("a dependency has no hash"));
+        };
+        self.outline.dependencies.insert(hash);
         Ok(())
     }
 
@@ -114,8 +139,17 @@ impl Parser<'_> {
         if self.number(1)? == 0 { Ok(Owner::This) } else { self.hash() }
     }
 
+    fn declared_owner(&mut self) -> io::Result<Owner> {
+        match self.owner()? {
+            Owner::Other(hash) if !self.outline.dependencies.contains(&hash) => {
+                Err(io::Error::other(UNDECLARED))
+            }
+            owner => Ok(owner),
+        }
+    }
+
     fn reference(&mut self, side: Side, is_of_tree: bool) -> io::Result<()> {
-        let (owner, start) = (self.owner()?, self.number(8)?);
+        let (owner, start) = (self.declared_owner()?, self.number(8)?);
         let end = if side == Side::Whole { self.number(8)? } else { start };
         self.outline.references.push(Reference { owner, side, range: (start, end), is_of_tree });
         ensure(
@@ -132,7 +166,10 @@ impl Parser<'_> {
             _ => false,
         };
         ensure(is_expected, "a hunk does something else than it shows")?;
-        self.owner().and_then(|_| self.fields("n"))
+        if let Owner::Other(hash) = self.owner()? {
+            self.outline.creators.insert(hash);
+        }
+        self.fields("n")
     }
 
     /// Returns whether the vertex fits its field.
@@ -161,34 +198,13 @@ impl Parser<'_> {
         ensure(is_of_tree || flags & REVERSED == 0, "an edge points backwards")?;
         self.reference(Side::End, is_of_tree)?;
         self.reference(Side::Whole, is_of_tree)?;
-        self.owner().map(drop)
+        // `pijul change` crashes on such an edge, so neither the node nor a reviewer could check the change.
+        let has_origin = self.declared_owner()? != Owner::This;
+        ensure(
+            has_origin,
+            "pijul cannot show it. If it comes from \"pijul clone --into\", copy the files instead",
+        )
     }
-}
-
-/// Checks a vertex with a mode of two bytes, a name and an optional encoding.
-fn check_name(vertex: &[u8]) -> io::Result<()> {
-    let mut name = vertex.get(2..).unwrap_or_default();
-    // Old clients have written neither a length nor an encoding.
-    if name.contains(&0) {
-        let encoding;
-        let bytes = usize::try_from(number(&mut name, 8)?).unwrap_or(usize::MAX);
-        (name, encoding) = name.split_at_checked(bytes).unwrap_or_default();
-        let is_valid = match encoding {
-            [0] => true,
-            [1, bytes, 0, 0, 0, 0, 0, 0, 0, label @ ..] => {
-                usize::from(*bytes) == label.len() && !label.contains(&b'/')
-            }
-            _ => false,
-        };
-        ensure(is_valid, "a name is damaged")?;
-    }
-    let name = str::from_utf8(name).map_err(io::Error::other)?;
-    let is_special =
-        |part: &str| [".", "..", ".pijul", ".git"].iter().any(|it| it.eq_ignore_ascii_case(part));
-    ensure((1..=255).contains(&name.len()), "a name must have 1 to 255 bytes")?;
-    let is_harmful =
-        name.starts_with('\\') || name.contains(['/', '\0']) || name.split('\\').any(is_special);
-    ensure(!is_harmful, &format!("the name {name:?} would let it write outside of a clone's files"))
 }
 
 impl Outline {
@@ -199,7 +215,7 @@ impl Outline {
         // Version, message, description and date; authors; dependencies; known changes; metadata.
         parser.fields("ntTt")?;
         parser.each(|author| author.each(|entry| entry.fields("tt")))?;
-        parser.each(|this| ensure(this.hash()? != Owner::Root, "a dependency has no hash"))?;
+        parser.each(Parser::dependency)?;
         parser.each(|this| this.hash().map(drop))?;
         parser.fields("t")?;
         parser.each(|this| match HUNKS.get(this.number(4)? as usize) {
@@ -256,19 +272,6 @@ impl Outline {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn no_name_leaves_the_files_of_a_clone() {
-        let verdicts = |name: &str| {
-            let new =
-                [b"mm", &(name.len() as u64).to_le_bytes()[..], name.as_bytes(), &[0]].concat();
-            [new, format!("mm{name}").into_bytes()].map(|vertex| check_name(&vertex).is_ok())
-        };
-        for name in ["", ".", "..", ".PiJuL", "/etc", "a/b", "..\\a", "a\0"] {
-            assert_eq!(verdicts(name), [false; 2], "{name}");
-        }
-        assert_eq!([".ignore", "a..b", "ü"].map(verdicts), [[true; 2]; 3]);
-    }
 
     #[test]
     fn no_reference_makes_a_name_of_other_bytes() {

@@ -82,7 +82,8 @@ fn bind(plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
             (Value::Null, _) => Ok(ScalarValue::Null),
             (Value::Bool(flag), _) => Ok(flag.into()),
             (Value::Number(number), _) => {
-                Ok(number.as_i64().map_or(number.as_f64().into(), Into::into))
+                let integer = number.as_i64().map(Into::into).or(number.as_u64().map(Into::into));
+                Ok(integer.unwrap_or(number.as_f64().into()))
             }
             (other, _) => Ok(other.to_string().into()),
         });

@@ -232,7 +232,10 @@ impl Services {
         request: &R,
     ) -> Result<R::Reply, ApiError> {
         request.check()?;
-        let frame = RequestFrame::of(request, RequestId::NONE, token);
+        self.send(request, RequestFrame::of(request, RequestId::NONE, token)).await
+    }
+
+    async fn send<R: Request>(&self, request: &R, frame: Bytes) -> Result<R::Reply, ApiError> {
         let read = |answer| {
             let response = Response::<R::Reply>::decode(answer);
             response.map_err(|error| unreadable_answer(&error))
@@ -275,8 +278,19 @@ impl Others {
     /// Carries out one request like [`Services::ask`]. It has no request id, and another member answers it
     /// within 30 seconds. `SERVICE_UNAVAILABLE` while the node starts or stops.
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
+        self.services()?.ask(None, request).await
+    }
+
+    /// Like [`Others::ask`], but the request uses the shares of the [current](crate::team::current) team, also
+    /// if the leader answers it.
+    pub async fn ask_for_team<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
+        request.check()?;
+        self.services()?.send(request, RequestFrame::passed_on(request, RequestId::NONE)).await
+    }
+
+    fn services(&self) -> Result<Services, ApiError> {
         let absent = || ApiError::new(ErrorCode::ServiceUnavailable, "the node starts or stops");
         let registry = self.0.get().and_then(Weak::upgrade).ok_or_else(absent)?;
-        Services::new(registry, Origin::Process).ask(None, request).await
+        Ok(Services::new(registry, Origin::Process))
     }
 }

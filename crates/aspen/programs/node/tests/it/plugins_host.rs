@@ -100,6 +100,21 @@ fn a_plugin_on_a_follower_uses_services_and_hooks() {
     assert_eq!(run(&cli, "plugin show host-calls")["services"][0], "counter");
 }
 
+#[test]
+#[ignore = "compiles a plugin"]
+fn the_documents_of_a_plugin_use_its_shares_at_every_member() {
+    let folder = TempDir::new().unwrap();
+    let nodes = formed(&folder);
+    let cli = Cli::of(&nodes[0]);
+    install(&cli, &module("notebook"), &[]);
+    for (number, node) in nodes.iter().enumerate() {
+        let line = json!({ "name": format!("notes/{number}"), "line": "a" });
+        run(&Cli::with(&only(node)), &format!("plugin call notebook add {line}"));
+    }
+    let rows = run(&cli, "table rows documents").to_string();
+    assert_eq!(rows.matches("of the plugin notebook").count(), nodes.len(), "{rows}");
+}
+
 fn use_services(cli: &Cli) {
     let ask = |service: &str, op: &str, mut params: Value| {
         params["name"] = json!("try:a");
@@ -177,6 +192,11 @@ fn sql_shows_a_plugin_its_own_keys_and_nothing_else() {
     run(&cli, "index create all --prefix= --field n");
     until("the index", || run(&cli, "index ls").to_string().contains("ready").then_some(()));
     let sql = |query: Value| call(&cli, "sql", query);
+    let numbers = json!([902.091_338_401_503_1, u64::MAX]);
+    assert_eq!(
+        sql(json!({ "query": "SELECT $1 AS a, $2 AS b", "params": numbers }))["rows"][0],
+        numbers
+    );
     let all = "SELECT key FROM kv WHERE value->>'n' = $1 ORDER BY key";
     for (limit, consistency) in [(1, "linearizable"), (2, "stale")] {
         let found = sql(

@@ -354,7 +354,8 @@ impl Guard for ClusterNode {
         }
         let Permit { reach, rights, tokens, sponsors, team } = permit;
         let is_service = call.is_service(frame)?;
-        let team = team.or(frame.team.as_ref().filter(|_| is_service).map(ToString::to_string));
+        let may_name_team = is_service || origin == Origin::Process;
+        let team = team.or(frame.team.as_ref().filter(|_| may_name_team).map(ToString::to_string));
         let request_id = call.request_id(frame, is_service);
         let token = token.cloned().map(ShownToken);
         let caller = Caller { origin, request_id, reach, rights, team, is_service, token };

@@ -74,6 +74,7 @@ pub(crate) const DOCUMENTS: Table<String, DocumentRow> =
             Column::number("size_bytes", |_, row| row.about.bytes),
             Column::date("created_at_ms", |_, row| Some(row.about.created_at_ms)),
             Column::date("updated_at_ms", |_, row| Some(row.about.updated_at_ms)),
+            Column::optional_text("team", |_, row| row.team.clone()),
         ])
         .key_columns(1)
         .readers(Scope::Documents, |name, _| name);

@@ -34,5 +34,3 @@ pub const MAX_PLUGIN_REQUEST_BYTES: usize = 1 << 20;
 pub const MAX_PLUGIN_PAYLOAD_BYTES: usize = 8 << 20;
 /// Lines of a plugin's log that a node keeps in memory.
 pub const MAX_PLUGIN_LOG_LINES: usize = 500;
-/// Bytes of an operation on a service, and of its result. JSON needs up to six bytes for each byte of a value.
-pub const MAX_PLUGIN_SERVICE_BYTES: usize = 10 << 20;

@@ -8,8 +8,7 @@ use net_types::limits::MAX_WASM_LOG_BYTES;
 use crate::Call;
 use crate::limits::{
     MAX_MANIFEST_BYTES, MAX_PLUGIN_HANDLES, MAX_PLUGIN_LOG_LINES, MAX_PLUGIN_NAME_BYTES,
-    MAX_PLUGIN_PAYLOAD_BYTES, MAX_PLUGIN_SERVICE_BYTES, MAX_PLUGIN_VERSIONS, MAX_PLUGINS,
-    MAX_TRUSTED_KEYS,
+    MAX_PLUGIN_PAYLOAD_BYTES, MAX_PLUGIN_VERSIONS, MAX_PLUGINS, MAX_TRUSTED_KEYS,
 };
 
 numbers! {
@@ -148,12 +147,6 @@ record! {
     pub struct PluginLog {
         /// The lines, the oldest first.
         pub lines: Vec<LogLine> [MAX_PLUGIN_LOG_LINES],
-    }
-
-    /// The answer to [`UseService`].
-    pub struct ServiceReply {
-        /// The result of the operation.
-        pub json: String [MAX_PLUGIN_SERVICE_BYTES],
     }
 
     /// The answer to [`CallPlugin`].
@@ -308,19 +301,4 @@ request! {
     reply: Authors;
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::AnyToken;
-
-    /// Has the leader use a service with a plugin's shares. A member sends it once, after it has checked the
-    /// plugin's rights; a repetition would have its effect again.
-    pub struct UseService {
-        /// The plugin.
-        pub plugin: String [MAX_PLUGIN_NAME_BYTES],
-        /// The name of the counter, the lock or the like.
-        pub name: Key,
-        /// JSON: `{SERVICE: {OPERATION: PARAMETERS}}`.
-        pub operation: String [MAX_PLUGIN_SERVICE_BYTES],
-    }
-    number: family::PLUGIN, 10;
-    reply: ServiceReply;
-    kind: |_| Kind::Write;
-    needs: |_| Needs::Admin("use services for plugins");
 }

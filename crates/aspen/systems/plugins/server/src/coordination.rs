@@ -1,14 +1,9 @@
 //! The operations of `service_execute`: JSON of a plugin becomes a request for a counter, a lock or the like.
 //!
-//! The leader does this, because a request that a follower passes on loses its team.
-//!
 //! Invariants: an operation reaches only the name that the plugin's host has checked; it uses the plugin's
 //! shares; an unknown parameter is an error.
 
-use std::sync::Arc;
-
-use aspen_api::service::{Caller, Others};
-use aspen_api::team::{self, TeamName};
+use aspen_api::service::Others;
 use aspen_api::{ApiError, Key, invalid};
 use aspen_coordination::counter::{
     CounterAdd, CounterDelete, CounterGet, CounterSet, CounterSubtract,
@@ -17,14 +12,12 @@ use aspen_coordination::limiter::{Rate, RateAcquire};
 use aspen_coordination::lock::{LockAcquire, LockRelease, LockRenew};
 use aspen_coordination::queue::{NewItem, QueueAck, QueueDequeue, QueueEnqueue, QueueStatus};
 use aspen_coordination::sequence::SequenceNext;
-use aspen_plugin_api::requests::{ServiceReply, UseService};
 use aspen_wasm_guest_sdk::Data;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::host::team_of;
+use crate::host::ask_leader;
 use crate::limits::MAX_PLUGIN_LOCK_WAIT;
-use crate::site::Shared;
 
 /// One variant for each of [`aspen_plugin_api::SERVICES`].
 #[derive(Deserialize)]
@@ -76,36 +69,35 @@ enum Sequence {
     Next {},
 }
 
+/// Runs an operation for the current team. Its JSON is `{SERVICE: {OPERATION: PARAMETERS}}`.
 pub(crate) async fn run(
-    site: Arc<Shared>,
-    _: Caller,
-    UseService { plugin, name, operation }: UseService,
-) -> Result<ServiceReply, ApiError> {
-    let others = &site.node.others;
-    let work = async {
-        match crate::json::read(operation.as_bytes()).map_err(invalid)? {
-            Operation::Counter(operation) => counter(others, name, operation).await,
-            Operation::Lock(operation) => lock(others, name, operation).await,
-            Operation::Queue(operation) => queue(others, &plugin, name, operation).await,
-            Operation::RateLimit(operation) => rate_limit(others, name, operation).await,
-            Operation::Sequence(Sequence::Next {}) => {
-                let next = others.ask(&SequenceNext { name }).await?;
-                Ok(json!({ "value": next.start }))
-            }
+    others: &Others,
+    plugin: &str,
+    name: Key,
+    operation: &str,
+) -> Result<Value, ApiError> {
+    match crate::json::read(operation.as_bytes()).map_err(invalid)? {
+        Operation::Counter(operation) => counter(others, name, operation).await,
+        Operation::Lock(operation) => lock(others, name, operation).await,
+        Operation::Queue(operation) => queue(others, plugin, name, operation).await,
+        Operation::RateLimit(operation) => rate_limit(others, name, operation).await,
+        Operation::Sequence(Sequence::Next {}) => {
+            let next = ask_leader(others, &SequenceNext { name }).await?;
+            Ok(json!({ "value": next.start }))
         }
-    };
-    let result = team::scope(Some(TeamName::new(&team_of(&plugin))), Box::pin(work)).await?;
-    Ok(ServiceReply { json: result.to_string() })
+    }
 }
 
 async fn counter(others: &Others, name: Key, operation: Counter) -> Result<Value, ApiError> {
     let counted = match operation {
-        Counter::Get {} => others.ask(&CounterGet { name }).await?,
-        Counter::Add { amount } => others.ask(&CounterAdd { name, amount }).await?,
-        Counter::Subtract { amount } => others.ask(&CounterSubtract { name, amount }).await?,
-        Counter::Set { value } => others.ask(&CounterSet { name, value }).await?,
+        Counter::Get {} => ask_leader(others, &CounterGet { name }).await?,
+        Counter::Add { amount } => ask_leader(others, &CounterAdd { name, amount }).await?,
+        Counter::Subtract { amount } => {
+            ask_leader(others, &CounterSubtract { name, amount }).await?
+        }
+        Counter::Set { value } => ask_leader(others, &CounterSet { name, value }).await?,
         Counter::Delete {} => {
-            let deleted = others.ask(&CounterDelete { name, is_signed: false }).await?;
+            let deleted = ask_leader(others, &CounterDelete { name, is_signed: false }).await?;
             return Ok(json!({ "was_deleted": deleted.was_deleted }));
         }
     };
@@ -120,12 +112,14 @@ async fn lock(others: &Others, name: Key, operation: Lock) -> Result<Value, ApiE
                 return Err(invalid(format!("use wait_ms up to {most}, and try again if needed")));
             }
             let note = String::new();
-            others.ask(&LockAcquire { name, holder, note, ttl_ms, timeout_ms }).await?
+            ask_leader(others, &LockAcquire { name, holder, note, ttl_ms, timeout_ms }).await?
         }
         Lock::Renew { fencing_token, ttl_ms } => {
-            others.ask(&LockRenew { name, fencing_token, ttl_ms }).await?
+            ask_leader(others, &LockRenew { name, fencing_token, ttl_ms }).await?
         }
-        Lock::Release { fencing_token } => others.ask(&LockRelease { name, fencing_token }).await?,
+        Lock::Release { fencing_token } => {
+            ask_leader(others, &LockRelease { name, fencing_token }).await?
+        }
     };
     let token = result.held.filter(|_| result.is_success).map(|held| held.fencing_token);
     Ok(json!({ "is_success": result.is_success, "fencing_token": token }))
@@ -141,14 +135,17 @@ async fn queue(
         Queue::Enqueue { payload, delay_ms, deduplication_id } => {
             let (payload, delay_ms) = (payload.0.into(), delay_ms.unwrap_or(0));
             let item = NewItem { payload, ttl_ms: None, delay_ms, group: None, deduplication_id };
-            let item = others.ask(&QueueEnqueue { name, items: vec![item] }).await?.items.pop();
+            let item =
+                ask_leader(others, &QueueEnqueue { name, items: vec![item] }).await?.items.pop();
             item.map(|it| json!({ "item_id": it.item_id, "is_duplicate": it.is_duplicate })).into()
         }
         Queue::Dequeue { visibility_timeout_ms } => {
             let consumer = format!("plugin {plugin}");
             let take =
                 QueueDequeue { name, consumer, max_items: 1, visibility_timeout_ms, wait_ms: 0 };
-            let Some(taken) = others.ask(&take).await?.items.pop() else { return Ok(Value::Null) };
+            let Some(taken) = ask_leader(others, &take).await?.items.pop() else {
+                return Ok(Value::Null);
+            };
             json!({
                 "receipt": taken.receipt.to_string(),
                 "payload": Data::from(&taken.item.payload[..]),
@@ -156,11 +153,12 @@ async fn queue(
             })
         }
         Queue::Ack { receipt } => {
-            let done = others.ask(&QueueAck { name, receipts: vec![receipt.parse()?] }).await?;
+            let done =
+                ask_leader(others, &QueueAck { name, receipts: vec![receipt.parse()?] }).await?;
             json!({ "is_success": done.were_removed == [true] })
         }
         Queue::Status {} => {
-            let it = others.ask(&QueueStatus { name }).await?;
+            let it = ask_leader(others, &QueueStatus { name }).await?;
             json!({ "ready": it.ready, "delayed": it.delayed, "in_flight": it.in_flight, "dead": it.dead })
         }
     })
@@ -169,6 +167,6 @@ async fn queue(
 async fn rate_limit(others: &Others, name: Key, operation: RateLimit) -> Result<Value, ApiError> {
     let RateLimit::Acquire { capacity, refill, interval_ms, tokens } = operation;
     let (rate, tokens) = (Rate { capacity, refill, interval_ms }, tokens.unwrap_or(1));
-    let result = others.ask(&RateAcquire { name, tokens, timeout_ms: 0, rate }).await?;
+    let result = ask_leader(others, &RateAcquire { name, tokens, timeout_ms: 0, rate }).await?;
     Ok(json!({ "is_success": result.is_success, "retry_after_ms": result.retry_after_ms }))
 }

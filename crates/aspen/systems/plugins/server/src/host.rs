@@ -16,8 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aspen_api::service::Others;
 use aspen_api::team::{self, TeamName};
-use aspen_api::{ApiError, ErrorCode, LeaseId, Request};
+use aspen_api::{ApiError, ErrorCode, Kind, LeaseId, Request};
 use aspen_plugin_api::Rights;
 use aspen_wasm_guest_sdk::host::TimerConfig;
 use aspen_wasm_guest_sdk::{FUNCTIONS, PLUGIN_API_VERSION, check_pattern};
@@ -82,6 +83,22 @@ pub(crate) struct InstanceHost {
 /// The team whose shares a plugin uses.
 pub(crate) fn team_of(plugin: &str) -> String {
     format!("of the plugin {plugin}")
+}
+
+/// Sends a request for the current team, and repeats it during an election if that is safe. Limit its time.
+pub(crate) async fn ask_leader<R: Request>(
+    others: &Others,
+    request: &R,
+) -> Result<R::Reply, ApiError> {
+    let is_read = matches!(request.kind(), Kind::Read(_));
+    let had_no_effect =
+        |code| code == ErrorCode::NotLeader || is_read && code == ErrorCode::Timeout;
+    loop {
+        match others.ask_for_team(request).await {
+            Err(error) if had_no_effect(error.code) => tokio::time::sleep(ELECTION_PAUSE).await,
+            answer => return answer,
+        }
+    }
 }
 
 pub(crate) fn fault(code: &str, message: impl Into<String>) -> Reply {
@@ -235,19 +252,9 @@ impl InstanceHost {
         }
     }
 
-    /// Sends a request to another system, with all rights. Check the plugin's rights first.
+    /// Asks another system, with all rights and the plugin's shares. Check the plugin's rights first.
     fn ask<R: Request>(&self, request: &R) -> Result<R::Reply, Reply> {
-        self.wait(async {
-            loop {
-                match self.context.site.node.others.ask(request).await {
-                    // The request had no effect.
-                    Err(error) if error.code == ErrorCode::NotLeader => {
-                        tokio::time::sleep(ELECTION_PAUSE).await;
-                    }
-                    answer => return answer,
-                }
-            }
-        })
+        self.wait(ask_leader(&self.context.site.node.others, request))
     }
 
     fn carry_out(&self, function: &str, arguments: &[Bytes]) -> Result<Reply, Reply> {

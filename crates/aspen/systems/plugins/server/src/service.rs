@@ -114,7 +114,6 @@ impl Service for PluginService {
     fn routes(self: Arc<Self>) -> Routes {
         let stores = Arc::new(admin::Stores::of(&self.plugins.site));
         Routes::default()
-            .on(&self.plugins.site, crate::coordination::run)
             .on(&self.plugins, call)
             .on(&self.plugins, states)
             .on(&self.plugins, log)

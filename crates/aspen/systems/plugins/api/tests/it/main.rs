@@ -4,7 +4,7 @@
 use aspen_api::{Key, Request, RequestVisitor};
 use aspen_plugin_api::requests::{
     AddAuthor, CallPlugin, Change, ChangePlugin, GetPluginStates, InstallPlugin, ListAuthors,
-    ListPlugins, ReadPluginLog, ReloadPlugins, RemoveAuthor, UseService, each_request,
+    ListPlugins, ReadPluginLog, ReloadPlugins, RemoveAuthor, each_request,
 };
 use aspen_plugin_api::variant;
 use data_encoding::HEXLOWER;
@@ -73,11 +73,6 @@ fn requests_are_pinned() {
             line(&AddAuthor { key: "ab".into(), name: "n".into() }),
             line(&RemoveAuthor { key: "ab".into() }),
             line(&ListAuthors {}),
-            line(&UseService {
-                plugin: "n".into(),
-                name: "k".parse().unwrap(),
-                operation: "{}".into(),
-            }),
         ],
     ]
     .concat();

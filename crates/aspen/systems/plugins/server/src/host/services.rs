@@ -1,10 +1,10 @@
 //! The checks of `service_execute`. `coordination.rs` has its operations.
 
-use aspen_plugin_api::requests::UseService;
 use net_wasm::Reply;
 use serde_json::{Map, Value, json};
 
-use super::{InstanceHost, fault};
+use super::{InstanceHost, answer, fault};
+use crate::coordination;
 
 impl InstanceHost {
     pub(super) fn allow_service(&self, service: &str) -> Result<(), Reply> {
@@ -26,11 +26,9 @@ impl InstanceHost {
         let Some(Value::String(name)) = params.remove("name") else {
             return Err(fault("INVALID_REQUEST", "add a \"name\" under the plugin's prefixes"));
         };
-        let request = UseService {
-            plugin: self.context.name.clone(),
-            name: self.key(name.as_bytes())?,
-            operation: json!({ service: { op: params } }).to_string(),
-        };
-        Ok(Reply::Found(self.ask(&request)?.json.into()))
+        let (name, operation) =
+            (self.key(name.as_bytes())?, json!({ service: { op: params } }).to_string());
+        let (others, plugin) = (&self.context.site.node.others, &self.context.name);
+        answer(&self.wait(coordination::run(others, plugin, name, &operation))?)
     }
 }

@@ -80,12 +80,27 @@ fn choose(remotes: &[(String, RepoName)]) -> Result<RepoName, Failure> {
     }
 }
 
-/// The HTTP addresses of the members, such as `http://127.0.0.1:7080`.
-pub(crate) async fn addresses(client: &Client) -> Result<Vec<String>, Failure> {
+/// The HTTP ports of a cluster.
+pub(crate) struct HttpMembers {
+    /// Such as `http://127.0.0.1:7080`.
+    pub(crate) addresses: Vec<String>,
+    /// The names of members that did not answer. Their addresses are unknown.
+    pub(crate) silent: Vec<String>,
+}
+
+pub(crate) async fn http_members(client: &Client) -> Result<HttpMembers, Failure> {
     let status = client.send(GetStatus { has_names: false }).await?;
-    let members = serde_json::from_str::<ClusterStatus>(&status.json).unwrap_or_default().members;
+    let ClusterStatus { members, .. } = serde_json::from_str(&status.json)
+        .map_err(|error| Failure::other(format!("cannot read the cluster's status: {error}")))?;
     let pages = members.iter().filter_map(|member| member.page.as_deref());
-    Ok(pages.map(|page| page.trim_end_matches('/').to_owned()).collect())
+    let addresses = pages.map(|page| page.trim_end_matches('/').to_owned()).collect();
+    let silent = members.into_iter().filter(|member| !member.is_up).map(|member| member.name);
+    Ok(HttpMembers { addresses, silent: silent.collect() })
+}
+
+/// The HTTP addresses of the members that answer.
+pub(crate) async fn addresses(client: &Client) -> Result<Vec<String>, Failure> {
+    Ok(http_members(client).await?.addresses)
 }
 
 /// A text that was typed, or standard input for `-`.

@@ -13,7 +13,7 @@ use super::TokenSource;
 use super::context::{failed, shadowed};
 use super::forge::fields;
 use super::held::shown_time;
-use super::repo::login::{parse_address, set_up_git};
+use super::repo::login::{GitSetup, parse_address, set_up_git};
 use crate::outcome::{Failure, Outcome};
 
 /// Bytes of a line with a login; logins are far shorter.
@@ -113,11 +113,16 @@ pub(super) async fn login(
         .map_err(|error| failed(&context, &error))?;
     let expires_ms = token.claims().expires_at.saturating_mul(1_000);
     let git = match arguments.no_git {
-        true => Ok(Vec::new()),
+        true => Ok(GitSetup::default()),
         false => set_up_git(client, &ticket, token, arguments.urls).await,
     };
-    let urls = git.as_deref().unwrap_or_default();
-    let json = json!({ "name": name, "context": context.name(), "expires_ms": expires_ms, "git_urls": urls });
+    let GitSetup { urls, warning } = git.unwrap_or_else(|failure| GitSetup {
+        urls: Vec::new(),
+        warning: Some(format!("git is not set up: {}", failure.message)),
+    });
+    let json = json!({
+        "name": name, "context": context.name(), "expires_ms": expires_ms, "git_urls": urls, "warning": warning,
+    });
     let mut text = format!(
         "logged in as {name} until {}, in the context {}",
         shown_time(expires_ms),
@@ -126,9 +131,7 @@ pub(super) async fn login(
     if !urls.is_empty() {
         text += &format!("\ngit can now use {}", urls.join(" "));
     }
-    let no_git =
-        git.as_ref().err().map(|failure| format!("git is not set up: {}", failure.message));
-    let notes = no_git.into_iter().chain(shadowed(&context));
+    let notes = warning.into_iter().chain(shadowed(&context));
     Ok(notes.fold(Outcome::new(json, text), |outcome, note| outcome.and_note(&note)))
 }
 

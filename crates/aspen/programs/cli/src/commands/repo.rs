@@ -405,7 +405,12 @@ fn details(
     let lines = fields([
         ("name", Some(name.to_string())),
         ("description", Some(settings.description.clone()).filter(|text| !text.is_empty())),
-        ("clone", urls.first().cloned()),
+        (
+            "clone",
+            is_pijul
+                .then(|| format!("$(aspen-cli repo pijul-url {name})"))
+                .or(urls.first().cloned()),
+        ),
         ("browse", addresses.first().map(|address| format!("{address}/repos/{name}"))),
         ("channels", Some(channels.join(" ")).filter(|text| !text.is_empty())),
         ("default branch", for_git(settings.default_branch.to_string())),

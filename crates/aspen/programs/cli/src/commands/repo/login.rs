@@ -23,7 +23,7 @@ use serde_json::json;
 use super::TokenArguments;
 use crate::commands::TokenSource;
 use crate::commands::forge::saved::TokenFile;
-use crate::commands::forge::{addresses, failed, git, try_git};
+use crate::commands::forge::{HttpMembers, failed, git, http_members, try_git};
 use crate::commands::held::shown_time;
 use crate::outcome::{Failure, Outcome};
 
@@ -219,17 +219,26 @@ fn keys_with(pattern: &str, wanted: &str) -> Result<Vec<String>, Failure> {
     Ok(entries.filter(|(_, value)| *value == wanted).map(|(key, _)| key.to_owned()).collect())
 }
 
-/// Saves a token, and has git use it for `urls` and for the addresses of the members. Returns all of them.
+/// What a login has configured for git.
+#[derive(Default)]
+pub(crate) struct GitSetup {
+    /// The addresses to which git sends the token.
+    pub(crate) urls: Vec<String>,
+    /// What is missing, and what to do.
+    pub(crate) warning: Option<String>,
+}
+
+/// Saves a token, and has git use it for `urls` and for the addresses of the members.
 async fn configure(
     client: &Client,
     ticket: &ClusterTicket,
     token: &Token,
     mut urls: Vec<String>,
-) -> Result<Vec<String>, Failure> {
+    HttpMembers { addresses, silent }: HttpMembers,
+) -> Result<GitSetup, Failure> {
     let file = token_file(ticket)?;
     let helper = helper(&file)?;
-    let members: Vec<_> =
-        addresses(client).await?.iter().filter_map(|page| parse_address(page).ok()).collect();
+    let members: Vec<_> = addresses.iter().filter_map(|page| parse_address(page).ok()).collect();
     trust_authority(client, ticket, &members).await?;
     urls.extend(members);
     urls.sort();
@@ -244,27 +253,34 @@ async fn configure(
         }
     }
     git(&["config", "--global", ALIAS, &remote_helper()])?;
-    Ok(urls)
+    let warning = (!silent.is_empty()).then(|| {
+        format!(
+            "git is not set up for members that do not answer: {}. Log in again once they run",
+            silent.join(", ")
+        )
+    });
+    Ok(GitSetup { urls, warning })
 }
 
-/// Has git use the token of a login, so that both end together. Returns its addresses; none if the token allows
+/// Has git use the token of a login, so that both end together. Does nothing if the token allows
 /// no repository.
 pub(crate) async fn set_up_git(
     client: &Client,
     ticket: &ClusterTicket,
     token: Token,
     urls: Vec<String>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<GitSetup, Failure> {
     let rights = &token.claims().capabilities;
     let is_admin = rights.contains(&Capability::ClusterAdmin {});
     if !is_admin && !rights.iter().any(|one| one.is_in(&[Scope::Repos])) {
-        return Ok(Vec::new());
+        return Ok(GitSetup::default());
     }
     git(&["version"])?;
-    if let Some(url) = urls.iter().chain(&addresses(client).await?).find(|url| is_exposed(url)) {
+    let members = http_members(client).await?;
+    if let Some(url) = urls.iter().chain(&members.addresses).find(|url| is_exposed(url)) {
         return Err(failed(format!("git would send your login to {url} without encryption")));
     }
-    configure(client, ticket, &token, urls).await
+    configure(client, ticket, &token, urls, members).await
 }
 
 pub(super) async fn login(
@@ -277,11 +293,11 @@ pub(super) async fn login(
     git(&["version"])?;
     let given = source.given().map(|text| parse_token(text.expose())).transpose()?;
     let (token, name) = obtain(client, given, name).await?;
-    let urls = configure(client, ticket, &token, urls).await?;
+    let members = http_members(client).await?;
+    let GitSetup { urls, warning } = configure(client, ticket, &token, urls, members).await?;
     let (path, expires_ms) =
         (file.path().display(), token.claims().expires_at.saturating_mul(1_000));
-    let json =
-        json!({ "name": name, "file": path.to_string(), "urls": urls, "expires_ms": expires_ms });
+    let json = json!({ "name": name, "file": path.to_string(), "urls": urls, "expires_ms": expires_ms, "warning": warning });
     let mut lines = vec![
         format!("logged in as {name} until {}", shown_time(expires_ms)),
         format!("saved the token in {path}"),
@@ -293,7 +309,8 @@ pub(super) async fn login(
             "git sends the token to {url} without encryption. Give the nodes a certificate for TLS"
         )
     });
-    Ok(Outcome { note, ..Outcome::new(json, lines.join("\n")) })
+    let outcome = Outcome::new(json, lines.join("\n"));
+    Ok(note.iter().chain(&warning).fold(outcome, |outcome, note| outcome.and_note(note)))
 }
 
 pub(crate) fn logout(ticket: &ClusterTicket) -> Result<Outcome, Failure> {

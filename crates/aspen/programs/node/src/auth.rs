@@ -20,6 +20,8 @@ pub(crate) struct TokenSettings {
     pub(crate) is_enabled: bool,
     /// Whether a request without a token is refused.
     pub(crate) is_required: bool,
+    /// Whether the operator has chosen `is_required`; otherwise it has its default.
+    pub(crate) is_explicit: bool,
     /// Issuers that are trusted; none means the keys of the cluster.
     pub(crate) roots: Vec<EntityId>,
     /// Where a root token is to be written, once.

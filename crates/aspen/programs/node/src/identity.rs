@@ -71,6 +71,7 @@ const ID_FILE: &str = "node_id";
 const SECRET_FILE: &str = MESH_KEY_FILE;
 const ADDRESS_FILE: &str = "address";
 const FORMING_FILE: &str = "forming";
+const TOKENS_FILE: &str = "requires_tokens";
 
 /// A new secret.
 pub(crate) fn random() -> [u8; 32] {
@@ -161,6 +162,20 @@ impl Identity {
         lines.first = Some(key_text(&first));
         self.secrets.first = first;
         write(folder, SECRET_FILE, &lines.to_string())
+    }
+
+    /// Whether the node of a folder required tokens at its last start.
+    pub(crate) fn required_tokens(folder: &Path) -> Result<bool, IdentityError> {
+        has(folder, TOKENS_FILE)
+    }
+
+    /// Notes a change of that. Other starts write nothing, since the disk may be full.
+    pub(crate) fn note_tokens(folder: &Path, are_required: bool) -> Result<(), IdentityError> {
+        match (Self::required_tokens(folder)?, are_required) {
+            (false, true) => write(folder, TOKENS_FILE, ""),
+            (true, false) => remove(folder, TOKENS_FILE),
+            _ => Ok(()),
+        }
     }
 
     /// Notes that the cluster has formed.

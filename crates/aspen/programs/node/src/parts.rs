@@ -136,6 +136,8 @@ impl Parts {
         introduce_peers(&settings, &mesh);
         if identity.is_forming {
             form(&node, &site, rebuild.as_ref()).await?;
+        } else if rebuild.is_some() {
+            restore::await_election(&site).await;
         }
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
@@ -143,7 +145,7 @@ impl Parts {
         let mut host = host::open(&site, &node, &clients, settings.blob_cache_bytes).await?;
         let is_empty = identity.is_forming && rebuild.is_none();
         if let Some(rebuild) = rebuild {
-            restore::fill(&site, &host, rebuild).await?;
+            restore::fill(&site, &settings, &host, rebuild).await?;
         }
         let tls = settings.http.tls.as_ref();
         let monitor = host::run(&mut host, (&site, &node), &clients, tls, own_services.clone())?;

@@ -4,11 +4,14 @@
 //! opens a door, writes a ticket or runs a daemon. Each step can be repeated by the next start.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 
 use aspen_cluster::{BackupRows, ROWS_VERSION};
 use aspen_part::Site;
+use aspen_secrets::{HostName, SignNodeCertificate};
+use aspen_table::Only;
 use clap::Args;
 use net_backup::{BackupError, BackupKey, Rebuild};
 use net_console::size;
@@ -21,6 +24,8 @@ use crate::identity::Identity;
 use crate::run_error::RunError;
 use crate::settings::Settings;
 
+/// Time between two checks whether the node leads.
+const ELECTION_PAUSE: Duration = Duration::from_millis(50);
 /// Pages of rows that wait for the store.
 const PAGES: usize = 16;
 /// Time that a service manager is asked to wait for the next report, in microseconds.
@@ -62,9 +67,20 @@ pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupE
         Some(rows) if rows.version != ROWS_VERSION => {
             "another version has written the backup; only that version can read it"
         }
+        Some(rows) if rows.requires_tokens && !settings.tokens.is_explicit => {
+            "the cluster of this backup required tokens, and this node would not. Restore it with \"aspen-node init \
+             --restore\", or add --require-token-auth. To open the data to all clients, add --require-token-auth=false"
+        }
         Some(_) => return Ok(Some(rebuild)),
     };
     Err(BackupError::Invalid(refusal.to_owned()))
+}
+
+/// Whether a used folder has all data of a backup.
+pub(crate) async fn is_complete(folder: &Path, location: &str, id: Option<&str>) -> bool {
+    // Only an unfinished restore asks for the key.
+    let no_key = || Err(BackupError::Interrupted(String::new()));
+    matches!(Rebuild::open((folder, true), (location, id), no_key).await, Ok(None))
 }
 
 fn extend_start() {
@@ -101,13 +117,42 @@ pub(crate) async fn adopt_rows(site: &Site, rebuild: &Rebuild) -> Result<(), Run
     adopt.await.map_err(RunError::Service)
 }
 
-/// Restores logs and blobs.
-pub(crate) async fn fill(site: &Site, host: &Host, rebuild: Rebuild) -> Result<(), RunError> {
+/// Waits until the node leads, so that its secrets try the seal key when they start. A restore that continues
+/// begins with an election, which the only member wins.
+pub(crate) async fn await_election(site: &Site) {
+    while !site.member.is_leader() || aspen_part::QUIET.get(&site.store, &Only).await.is_err() {
+        tokio::time::sleep(ELECTION_PAUSE).await;
+    }
+}
+
+/// Fails if a setting needs the old seal key, and the node lacks it. The right key continues the restore.
+async fn ensure_unsealed(site: &Site, settings: &Settings) -> Result<(), BackupError> {
     if site.blob_key.as_ref().is_some_and(|key| key.is_pending()) {
         let text =
             "--encrypt-blobs needs the seal key of the old cluster; pass it with --seal-key-file";
-        return Err(BackupError::Invalid(text.to_owned()).into());
+        return Err(BackupError::Invalid(text.to_owned()));
     }
+    let trial = SignNodeCertificate { names: vec![HostName { text: "localhost".to_owned() }] };
+    if settings.http.is_signed_by_cluster
+        && let Err(error) = site.others.ask(&trial).await
+    {
+        return Err(BackupError::Invalid(format!(
+            "the cluster cannot sign its TLS certificates: {}. If the seal key is lost, pass your own certificate \
+             with --http-tls-cert and --http-tls-key",
+            error.message
+        )));
+    }
+    Ok(())
+}
+
+/// Restores logs and blobs.
+pub(crate) async fn fill(
+    site: &Site,
+    settings: &Settings,
+    host: &Host,
+    rebuild: Rebuild,
+) -> Result<(), RunError> {
+    ensure_unsealed(site, settings).await?;
     let report = |done, all| {
         extend_start();
         tracing::info!("restored {} of {}", size(done), size(all));

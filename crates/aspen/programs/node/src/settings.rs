@@ -415,7 +415,13 @@ fn tokens(all: &NodeArguments) -> Result<TokenSettings, SettingsError> {
             return Err(value(name, text));
         }
     }
-    Ok(TokenSettings { is_enabled, is_required, roots, root_token: all.output_root_token.clone() })
+    Ok(TokenSettings {
+        is_enabled,
+        is_required,
+        is_explicit: all.require_token_auth.is_some(),
+        roots,
+        root_token: all.output_root_token.clone(),
+    })
 }
 
 fn history(all: &NodeArguments) -> Result<HistoryPolicy, SettingsError> {

@@ -23,6 +23,10 @@ use crate::run_error::RunError;
 use crate::settings::{NodeArguments, Settings};
 use crate::ticket_file::TicketFile;
 
+/// What `init --restore` adds to its output.
+const QUIET: &str = "\nThe backup is restored. The cluster runs no hook, schedule, job or pipeline yet. Check the data,\n\
+                     make sure that the old cluster is off, and run: aspen-cli cluster release\n";
+
 /// Begin a cluster that requires tokens and uses TLS. Prints your login, and the command for other machines
 #[derive(Debug, Args)]
 #[command(mut_args = for_setup, after_help = "\
@@ -32,7 +36,8 @@ too, and saves them.
 
 Examples:
   aspen-node init --host 192.0.2.10
-  aspen-node init --host 192.0.2.10 --zone a --s3-port 9000")]
+  aspen-node init --host 192.0.2.10 --zone a --s3-port 9000
+  aspen-node init --restore ./backups --seal-key-file seal.key    with all data of a backup")]
 pub(crate) struct InitArguments {
     #[command(flatten)]
     node: NodeArguments,
@@ -83,6 +88,8 @@ pub(crate) struct Setup {
 /// How a node gets into its cluster.
 enum Arrival {
     First,
+    /// It begins a cluster with the data of a backup.
+    Restored,
     Invited,
     /// Its invitation is used up, so the cluster may have removed it since.
     Returning,
@@ -98,6 +105,31 @@ fn has_many_members(folder: &Path) -> bool {
     TicketFile::read(folder).is_some_and(|ticket| ticket.peers().len() > 1)
 }
 
+/// Rejects a restore that cannot succeed, before the settings of a running node change.
+async fn first_arrival(
+    layout: &Layout,
+    flags: &ArgMatches,
+    has_started: bool,
+) -> Result<Arrival, RunError> {
+    let text = |id| flags.get_one::<String>(id).map(String::as_str);
+    let Some(location) = text("restore") else { return Ok(Arrival::First) };
+    if has_started && !first_login::is_due(&layout.data) {
+        if crate::restore::is_complete(&layout.data, location, text("backup")).await {
+            return Ok(Arrival::First);
+        }
+        return Err(RunError::Setup(format!(
+            "{} has a cluster already. To keep it, leave out --restore. To replace it, stop its node and move \
+             the folder away",
+            layout.data.display()
+        )));
+    }
+    if !layout.is_service && !flags.contains_id("seal_key_file") {
+        let text = "name the seal key of the old cluster with --seal-key-file";
+        return Err(RunError::Setup(text.to_owned()));
+    }
+    Ok(Arrival::Restored)
+}
+
 /// Prepares the first node of a cluster.
 pub(crate) async fn init() -> Result<Setup, RunError> {
     let flags = typed()?;
@@ -107,7 +139,8 @@ pub(crate) async fn init() -> Result<Setup, RunError> {
     let has_started = Identity::has_started(folder)?;
     let is_complete =
         has_started && layout.settings(&layout.file).is_ok_and(|it| it.tokens.is_required);
-    // A cluster of one node without tokens keeps its data. The package starts one, and so does a restore.
+    let arrival = first_arrival(&layout, &flags, has_started).await?;
+    // A cluster of one node without tokens keeps its data. The package starts one.
     let is_open = has_started && !is_complete;
     if is_open && has_many_members(folder) || joining::ticket(folder)?.is_some() {
         return Err(RunError::Setup(format!(
@@ -129,7 +162,7 @@ pub(crate) async fn init() -> Result<Setup, RunError> {
         first_login::begin(folder)?;
     }
     layout.save(&text)?;
-    Ok(Setup { layout, arrival: Arrival::First })
+    Ok(Setup { layout, arrival })
 }
 
 /// The address of this machine from which a member is reached.
@@ -157,6 +190,10 @@ pub(crate) async fn join(invitation: String) -> Result<Setup, RunError> {
         }
     };
     let flags = typed()?;
+    if flags.contains_id("restore") {
+        let text = "join takes no --restore: a new member copies the data from its cluster";
+        return Err(RunError::Setup(text.to_owned()));
+    }
     let layout = Layout::of(&flags)?;
     let text = written::settings(&layout, &flags, route_to(&members))?;
     let (folder, unfinished) = (&layout.data, joining::ticket(&layout.data)?);
@@ -208,12 +245,14 @@ impl Setup {
     /// Tells the user what comes next, once the node runs.
     pub(crate) async fn finish(&self) -> Result<(), RunError> {
         let Layout { data, file, is_service } = &self.layout;
+        self.layout.save(&written::without_restore(&self.layout.read()?))?;
         let sudo = if *is_service { "sudo " } else { "" };
         let mut text = match self.arrival {
             Arrival::Returning => "This node has joined the cluster before, and starts with its data. If `aspen-cli \
                                    cluster status` does not list it, repeat the command with a new invitation.\n"
                 .to_owned(),
             Arrival::First => first_login::finish(data, sudo).await?,
+            Arrival::Restored => first_login::finish(data, sudo).await? + QUIET,
             Arrival::Invited => "This machine is a member of the cluster. The cluster has three voters once it has three \
                       members, and five once it has five. See them with: aspen-cli cluster status\n"
                 .to_owned(),

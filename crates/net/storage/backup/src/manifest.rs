@@ -63,6 +63,9 @@ pub struct Rows {
     pub version: u32,
     /// The feature level of the cluster.
     pub level: u32,
+    /// Whether the cluster rejected requests without a token.
+    #[serde(default)]
+    pub requires_tokens: bool,
 }
 
 /// A blob. Its root is the chunk with its hash.

@@ -42,6 +42,12 @@ pub(super) fn open_folder(
         FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
     // Work on the disk that has begun may outlive the node, but not the process.
     std::mem::forget(lock);
+    if !settings.tokens.is_explicit && Identity::required_tokens(folder)? {
+        let text = "this node required tokens at its last start. Pass the flag again. To open the data to all \
+                    clients, pass --require-token-auth=false";
+        return Err(crate::settings::value("--require-token-auth", text).into());
+    }
+    Identity::note_tokens(folder, settings.tokens.is_required)?;
     rebuild.map_or(Ok(()), Rebuild::begin)?;
     let joins = settings.ticket.is_some() || !settings.peers.is_empty();
     let mut identity = Identity::load(folder, settings, joins)?;

@@ -39,6 +39,11 @@ pub(super) fn begin(folder: &Path) -> Result<(), IdentityError> {
     write_private(&folder.join(FILE), "").map_err(file_error)
 }
 
+/// Whether an `init` has begun in a folder, and has not finished.
+pub(super) fn is_due(folder: &Path) -> bool {
+    folder.join(FILE).exists()
+}
+
 /// A client with all rights, once the node's secrets are as wanted and its ticket has the current one.
 async fn connect(
     folder: &Path,
@@ -107,7 +112,7 @@ async fn login(client: &Client) -> Result<String, ApiError> {
 
 /// Does the work if it is still to do. Returns what to tell the user.
 pub(super) async fn finish(folder: &Path, sudo: &str) -> Result<String, RunError> {
-    if !folder.join(FILE).exists() {
+    if !is_due(folder) {
         let folder = folder.display();
         return Ok(format!(
             "The cluster exists already. Add machines with: aspen-cli cluster invite\nIf you have lost your \

@@ -11,7 +11,7 @@ use std::process::Command;
 use clap::ArgMatches;
 
 use crate::run_error::RunError;
-use crate::settings::{FOLDER_SETTINGS, Settings, default_folder};
+use crate::settings::{FOLDER_SETTINGS, Settings, SettingsError, default_folder};
 
 /// As in `packaging/files/aspen.service`.
 const SERVICE_SETTINGS: &str = "/etc/aspen/node.toml";
@@ -76,6 +76,12 @@ impl Layout {
 
     pub(super) fn create(&self, folder: &Path) -> Result<(), RunError> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(at(folder))
+    }
+
+    /// The text of the settings file.
+    pub(super) fn read(&self) -> Result<String, RunError> {
+        let unreadable = |source| SettingsError::File { path: self.file.clone(), source };
+        Ok(fs::read_to_string(&self.file).map_err(unreadable)?)
     }
 
     /// Replaces the settings file, whole or not at all.

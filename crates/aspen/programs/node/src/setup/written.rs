@@ -1,4 +1,4 @@
-//! The settings file of `init` and `join`: what it had, the flags that were typed, and safe defaults.
+//! The settings file of `init` and `join`: what it had, the given flags and variables, and safe defaults.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -15,17 +15,10 @@ use crate::settings::value;
 /// The UDP port of a node, unless another one is asked for.
 const MESH_PORT: u16 = 4_700;
 /// Flags that would begin or join a cluster in another way.
-const REFUSED: [&str; 9] = [
-    "backup",
-    "config",
-    "cookie",
-    "existing",
-    "peers",
-    "restore",
-    "storage-backend",
-    "ticket",
-    "trusted-root-key",
-];
+const REFUSED: [&str; 7] =
+    ["config", "cookie", "existing", "peers", "storage-backend", "ticket", "trusted-root-key"];
+/// Flags of `init` that are saved only until the restore is complete.
+const RESTORE: [&str; 3] = ["backup", "backup-key-file", "restore"];
 
 /// A value in TOML, whose strings are written like those of JSON.
 fn literal(text: &str) -> String {
@@ -38,11 +31,13 @@ fn literal(text: &str) -> String {
 
 /// The value of a flag in TOML. Paths become absolute, since later starts are in other folders.
 fn typed_value(flag: &Arg, flags: &ArgMatches) -> Option<String> {
-    let is_path = flag
-        .get_value_names()
-        .is_some_and(|names| names.iter().any(|it| *it == "FILE" || *it == "FOLDER"));
+    let is_path =
+        |text: &std::ffi::OsStr| match flag.get_value_names().and_then(|names| names.first()) {
+            Some(name) if *name == "LOCATION" => !text.as_encoded_bytes().starts_with(b"s3://"),
+            name => name.is_some_and(|name| *name == "FILE" || *name == "FOLDER"),
+        };
     let one = |text: &std::ffi::OsStr| match std::path::absolute(text) {
-        Ok(path) if is_path => literal(&path.to_string_lossy()),
+        Ok(path) if is_path(text) => literal(&path.to_string_lossy()),
         _ => literal(&text.to_string_lossy()),
     };
     let values: Vec<_> = flags.get_raw(flag.get_id().as_str())?.map(one).collect();
@@ -52,13 +47,36 @@ fn typed_value(flag: &Arg, flags: &ArgMatches) -> Option<String> {
     })
 }
 
+/// Rejects a flag whose variable has another value: a variable wins over the file in which the flag is saved.
+fn ensure_obeyed(flag: &Arg, flags: &ArgMatches) -> Result<(), RunError> {
+    let Some((name, variable)) = flag.get_long().zip(flag.get_env()) else { return Ok(()) };
+    let typed: Vec<_> = flags.get_raw(flag.get_id().as_str()).into_iter().flatten().collect();
+    match std::env::var_os(variable) {
+        Some(set) if set != typed.join(",".as_ref()) => Err(RunError::Setup(format!(
+            "the variable {} would override --{name}; unset it, or give both the same value",
+            variable.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// A file without the lines of some keys.
+fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
+    let is_kept =
+        |line: &&str| !line.split_once('=').is_some_and(|(key, _)| is_dropped(key.trim()));
+    text.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect()
+}
+
+/// A file that names no backup.
+pub(super) fn without_restore(text: &str) -> String {
+    without(text, |key| RESTORE.contains(&key))
+}
+
 /// A file in which `entries` replace the lines with their keys. Comments stay.
 fn merged(old: &str, entries: &BTreeMap<String, String>) -> String {
-    let is_replaced =
-        |line: &&str| line.split_once('=').is_some_and(|(key, _)| entries.contains_key(key.trim()));
-    let kept = old.lines().filter(|line| !is_replaced(line)).map(str::to_owned);
-    let new = entries.iter().map(|(key, value)| format!("{key} = {value}"));
-    kept.chain(new).map(|line| line + "\n").collect()
+    let mut text = without(old, |key| entries.contains_key(key));
+    text.extend(entries.iter().map(|(key, value)| format!("{key} = {value}\n")));
+    text
 }
 
 /// The new text of a node's settings file, which is checked. `detected` is the machine's address.
@@ -70,9 +88,18 @@ pub(super) fn settings(
     let mut entries = BTreeMap::new();
     for flag in Arguments::command().get_arguments() {
         let (Some(name), id) = (flag.get_long(), flag.get_id().as_str()) else { continue };
-        if flags.value_source(id) != Some(ValueSource::CommandLine) || name == "data-dir" {
+        let is_given = match flags.value_source(id) {
+            Some(ValueSource::CommandLine) => true,
+            // Later starts lack the variables of this command. An empty variable counts as unset.
+            Some(ValueSource::EnvVariable) => {
+                flags.get_raw(id).into_iter().flatten().any(|text| !text.is_empty())
+            }
+            _ => false,
+        };
+        if !is_given || name == "data-dir" {
             continue;
         }
+        ensure_obeyed(flag, flags)?;
         if REFUSED.contains(&name) || layout.is_service && name == "seal-key-file" {
             return Err(RunError::Setup(format!("--{name} cannot be used with init and join")));
         }
@@ -82,7 +109,7 @@ pub(super) fn settings(
         "# Settings of this node. Each key is a flag of aspen-node: see \"aspen-node --help\".\n";
     let old = std::fs::read_to_string(&layout.file).unwrap_or_else(|_| header.to_owned());
     add_defaults(&mut entries, &old, layout, flags.get_one("host").copied().or(detected))?;
-    let text = merged(&old, &entries);
+    let text = merged(&without_restore(&old), &entries);
     let failed = |error| RunError::Unfinished(format!("cannot check the settings: {error}"));
     let mut trial = tempfile::NamedTempFile::with_suffix(".toml").map_err(failed)?;
     trial.write_all(text.as_bytes()).map_err(failed)?;

@@ -4,6 +4,7 @@ mod access;
 mod audit;
 mod deck;
 mod programs;
+mod restore;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ impl Machine {
     fn node(&self, words: &[&str]) -> Command {
         let mut command = self.command(Path::new(process::program().get_program()));
         // The folder is named, since the machine of the tests may have the package.
-        command.args(words).env("ASPEN_DATA_DIR", self.data());
+        command.args(words).env("ASPEN_DATA_DIR", self.data()).env_remove("ASPEN_BACKUP_KEY_FILE");
         if !words.is_empty() {
             command.args(["--host", &self.host, "--machine", &self.host]);
         }

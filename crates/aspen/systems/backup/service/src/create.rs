@@ -105,6 +105,7 @@ impl Door<'_> {
                 key_count: page.key_count,
                 version: page.version,
                 level,
+                requires_tokens: page.requires_tokens,
             }),
             needed,
             left_out: LEFT_OUT.map(str::to_owned).into(),

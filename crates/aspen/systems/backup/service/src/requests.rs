@@ -61,6 +61,8 @@ record! {
         pub era: Revision,
         /// The first mesh secret, in hexadecimal digits.
         pub secret: SecretText,
+        /// Whether the leader rejects requests without a token.
+        pub requires_tokens: bool,
     }
 
     /// When and where the cluster backs itself up.

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use toml::Table;
 
 use crate::exceptions::{Exception, Exceptions};
+use crate::manifests::dependencies;
 use crate::purity::after_test_item;
 use crate::repo::{Repo, TextFile, read};
 use crate::violation::Violation;
@@ -56,19 +57,17 @@ fn check(
         for source in sources.iter().filter(|source| source.path.starts_with(folder)) {
             names.read(source)?;
         }
-        for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            for name in keys(&table, section) {
-                stated.insert(name.to_owned());
-                let Some((what, fix)) = names.fault(section, name) else { continue };
-                if !exceptions.allow(&format!("{krate} -> {name}")) {
-                    found.push(Violation::new(&manifest.path, what, fix));
-                }
+        for (section, name, _) in dependencies(&table) {
+            stated.insert(name.to_owned());
+            let Some((what, fix)) = names.fault(section, name) else { continue };
+            if !exceptions.allow(&format!("{krate} -> {name}")) {
+                found.push(Violation::new(&manifest.path, what, fix));
             }
         }
     }
     let root: Table = root.parse().map_err(|error| format!("Cargo.toml: {error}"))?;
     let workspace = root.get("workspace").and_then(|value| value.as_table());
-    let shared = workspace.into_iter().flat_map(|table| keys(table, "dependencies"));
+    let shared = workspace.into_iter().flat_map(dependencies).map(|(_, name, _)| name);
     for name in shared.filter(|name| !stated.contains(*name)) {
         found.push(Violation::new(
             "Cargo.toml",
@@ -78,15 +77,6 @@ fn check(
     }
     found.extend(exceptions.faults());
     Ok(found)
-}
-
-fn keys<'a>(table: &'a Table, section: &str) -> impl Iterator<Item = &'a str> {
-    table
-        .get(section)
-        .and_then(|value| value.as_table())
-        .into_iter()
-        .flat_map(Table::keys)
-        .map(String::as_str)
 }
 
 /// The names that a crate's sources use.
@@ -198,6 +188,8 @@ mod tests {
         assert_eq!(faults(both, "", ""), ["only tests name in-tests", "no source names some-name"]);
         let other = "[dev-dependencies]\nin-tests = \"1\"";
         assert_eq!(faults(other, "", ""), ["no crate depends on some-name"]);
+        let of_platform = "[target.'cfg(unix)'.dependencies]\nsome-name = \"1\"";
+        assert_eq!(faults(of_platform, "", ""), ["no source names some-name"]);
     }
 
     #[test]

@@ -40,6 +40,19 @@ pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     Ok(found)
 }
 
+/// The section, name and value of each dependency of a manifest, on any platform.
+pub(crate) fn dependencies(manifest: &Table) -> Vec<(&'static str, &String, &Value)> {
+    let platforms = manifest.get("target").and_then(Value::as_table).into_iter().flatten();
+    let mut all = Vec::new();
+    for table in platforms.filter_map(|(_, table)| table.as_table()).chain([manifest]) {
+        for section in SECTIONS {
+            let stated = table.get(section).and_then(Value::as_table).into_iter().flatten();
+            all.extend(stated.map(|(name, value)| (section, name, value)));
+        }
+    }
+    all
+}
+
 fn manifest(place: &Path, text: &str) -> Result<Vec<Violation>, String> {
     let place = place.display().to_string();
     let manifest: Table = text.parse().map_err(|error| format!("{place}: {error}"))?;
@@ -52,11 +65,7 @@ fn manifest(place: &Path, text: &str) -> Result<Vec<Violation>, String> {
         let fix = "add [lints] workspace = true";
         found.push(Violation::new(&place, "the crate does not take the workspace's lints", fix));
     }
-    let dependencies = SECTIONS
-        .iter()
-        .filter_map(|section| manifest.get(*section)?.as_table())
-        .flat_map(|section| section.iter());
-    for (name, value) in dependencies {
+    for (_, name, value) in dependencies(&manifest) {
         let what = match (is_inherited(Some(value)), value.get("features")) {
             (true, None) => continue,
             (true, Some(_)) if HAVE_FEATURES.contains(&&**name) => continue,

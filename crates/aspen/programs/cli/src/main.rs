@@ -32,6 +32,7 @@ use crate::outcome::{Exit, Failure, Outcome};
 use crate::ticket::TicketSource;
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
     if aspen_runner::keep_if_asked() {
         return ExitCode::SUCCESS;
     }

@@ -56,11 +56,11 @@ fn names(http: &HttpSettings, own: IpAddr) -> Vec<HostName> {
     let addresses = [http.addr.ip(), own, Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     let addresses =
         addresses.into_iter().filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = net_node::host_name();
     let is_name = |host: &&str| {
         !host.is_empty() && host.chars().all(|it| it.is_ascii_alphanumeric() || ".-".contains(it))
     };
-    let hosts = [host.trim(), "localhost"].into_iter().filter(is_name).map(str::to_owned);
+    let hosts = [host.as_str(), "localhost"].into_iter().filter(is_name).map(str::to_owned);
     let mut seen = BTreeSet::new();
     let all = addresses.chain(http.names.iter().cloned()).chain(hosts);
     all.filter(|name| seen.insert(name.clone())).map(|text| HostName { text }).collect()

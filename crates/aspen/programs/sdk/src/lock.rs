@@ -91,9 +91,8 @@ fn once(name: &Key, holder: &str) -> LockAcquire {
 /// A name that no other holder has.
 pub(crate) fn holder_name(client: &Client) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let (process, node) = (std::process::id(), client.node().node_id());
-    format!("{}.{process}.{node}.{}", host.trim(), NEXT.fetch_add(1, Ordering::Relaxed))
+    format!("{}.{process}.{node}.{}", net_node::host_name(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 async fn renew(

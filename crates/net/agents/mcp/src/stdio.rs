@@ -9,7 +9,7 @@ use core::pin::Pin;
 use core::task::{Context, Poll, ready};
 use core::time::Duration;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -20,7 +20,6 @@ use rmcp::ServiceExt;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, OFlags, fstat};
 use rustix::io::fcntl_dupfd_cloexec;
-use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{Pid, getppid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stderr, stdin, stdout};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -191,11 +190,11 @@ impl Log {
     fn begin() -> io::Result<Self> {
         let stdout = fcntl_dupfd_cloexec(stdout(), 3)?;
         let stderr = fcntl_dupfd_cloexec(stderr(), 3)?;
-        let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+        let (reader, writer) = io::pipe()?;
         let target = File::from(stderr.try_clone()?);
         let (done, copied) = mpsc::channel();
         thread::Builder::new().name("log".to_owned()).spawn(move || {
-            copy(&mut File::from(reader), target);
+            copy(reader, target);
             // The other end does not wait for ever.
             let _ = done.send(());
         })?;
@@ -222,7 +221,7 @@ impl Drop for Log {
 }
 
 /// Copies to a file that may not be read, and says how much was left out.
-fn copy(from: &mut File, mut to: File) {
+fn copy(mut from: PipeReader, mut to: File) {
     let mut buffer = [0; CHUNK];
     let mut left_out = 0;
     while let Ok(length @ 1..) = from.read(&mut buffer) {

@@ -15,8 +15,6 @@ use thiserror::Error;
 use super::{Disk, DiskFile, DiskUsage};
 
 const LOCK_NAME: &str = "lock";
-/// Bytes of a page of a file.
-const PAGE_BYTES: u64 = 4_096;
 
 /// A folder of the file system. Files are created with mode 0600.
 #[derive(Clone, Debug)]
@@ -180,7 +178,9 @@ impl DiskFile for FsFile {
         self.0.sync_data()
     }
 
+    #[cfg(target_os = "linux")]
     fn release(&self, offset: u64) -> io::Result<()> {
+        const PAGE_BYTES: u64 = 4_096;
         let offset = offset.next_multiple_of(PAGE_BYTES);
         let Some(len) = self.len()?.checked_sub(offset).filter(|len| *len > 0) else {
             return Ok(());

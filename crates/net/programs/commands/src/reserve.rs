@@ -81,8 +81,7 @@ async fn acquire(mesh: &Mesh, options: &Reserve, printer: &Printer) -> Result<Cl
     if let Some(line) = mesh.node.claims().get(resource) {
         printer.note(&format!("waiting for {resource}: {} ahead", line.len()));
     }
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let by = format!("{}, process {}", host.trim(), std::process::id());
+    let by = format!("{}, process {}", net_node::host_name(), std::process::id());
     let by = CapabilitySet::builder().metadata(CLAIMANT, &by).build().unwrap_or_default();
     let claim = mesh.node.claim(resource).map_err(refused)?;
     mesh.node.declare(CLAIMANT, by).map_err(refused)?;

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use net_mesh_core::{DropReason, Relayed, Transmit};
 use net_types::Instant;
+use rustix::io::Errno;
 use tokio::task::unconstrained;
 use tokio::time::Sleep;
 
@@ -375,9 +376,7 @@ impl Future for Driver {
 /// Errors after which the socket never works again: it is no longer an open socket. EPERM is none of
 /// them: it is what a packet filter answers for one datagram.
 fn is_gone(error: &io::Error) -> bool {
-    const EBADF: i32 = 9;
-    const ENOTSOCK: i32 = 88;
-    matches!(error.raw_os_error(), Some(EBADF | ENOTSOCK))
+    matches!(Errno::from_io_error(error), Some(Errno::BADF | Errno::NOTSOCK))
 }
 
 #[cfg(test)]

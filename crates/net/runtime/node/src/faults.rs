@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_types::{PeerAddr, lock};
 use quinn_udp::Transmit;
+use rustix::io::Errno;
 
 use crate::socket::MeshSocket;
 use crate::{
@@ -18,13 +19,13 @@ use crate::{
     ServiceName,
 };
 
-const EINTR: i32 = 4;
-const EIO: i32 = 5;
-const EBADF: i32 = 9;
-const EAGAIN: i32 = 11;
-const EINVAL: i32 = 22;
-const ENOTSOCK: i32 = 88;
-const EMSGSIZE: i32 = 90;
+const EINTR: i32 = Errno::INTR.raw_os_error();
+const EIO: i32 = Errno::IO.raw_os_error();
+const EBADF: i32 = Errno::BADF.raw_os_error();
+const EAGAIN: i32 = Errno::AGAIN.raw_os_error();
+const EINVAL: i32 = Errno::INVAL.raw_os_error();
+const ENOTSOCK: i32 = Errno::NOTSOCK.raw_os_error();
+const EMSGSIZE: i32 = Errno::MSGSIZE.raw_os_error();
 
 /// Answers a call of the socket, which is to send or, without a batch, to receive.
 type FaultInjector = Box<dyn FnMut(Option<&Transmit<'_>>) -> Option<i32> + Send>;

@@ -12,14 +12,16 @@ use std::task::{Context, Poll, ready};
 
 use net_mesh_core::Transmit;
 use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef, UdpSocketState};
+use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
 /// One receive buffer takes a whole coalesced train of datagrams.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Buffers offered to a receive call when the one before it used fewer: each costs its preparation.
-const FEW_BUFFERS: usize = 4;
+/// Buffers offered to a receive call when the one before it used fewer: each costs its preparation. macOS
+/// receives one datagram in a call.
+const FEW_BUFFERS: usize = if BATCH_SIZE < 4 { BATCH_SIZE } else { 4 };
 
 /// Batches to an address that are sent one by one after one has failed there.
 const BATCHES_BETWEEN_TRIALS: u32 = 1_000;
@@ -233,9 +235,7 @@ impl MeshSocket {
 
 /// Whether the system knows no addresses of this family.
 fn lacks_family(error: &io::Error) -> bool {
-    const EAFNOSUPPORT: i32 = 97;
-    const EADDRNOTAVAIL: i32 = 99;
-    matches!(error.raw_os_error(), Some(EAFNOSUPPORT | EADDRNOTAVAIL))
+    matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
 /// An IPv4 address that a socket of IPv6 shows, in its own form.
@@ -248,10 +248,7 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
 
 /// Whether a train of datagrams may fail with this where single ones pass.
 fn may_be_of_train(error: &io::Error) -> bool {
-    const EIO: i32 = 5;
-    const EINVAL: i32 = 22;
-    const EMSGSIZE: i32 = 90;
-    matches!(error.raw_os_error(), Some(EIO | EINVAL | EMSGSIZE))
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::INVAL | Errno::MSGSIZE))
 }
 
 /// Memory for one receive call; the kernel fills only what it needs, so the rest is never touched.

@@ -230,9 +230,15 @@ fn finish(root: &Path, list: &List) -> io::Result<()> {
             }
             EntryKind::Folder => {}
         }
+        // Only Linux syncs a whole file system. On macOS the last call then flushes the drive's cache.
+        #[cfg(not(target_os = "linux"))]
+        rustix::fs::fsync(File::open(&path)?)?;
         fs::set_permissions(&path, Permissions::from_mode(entry.mode & 0o777))?;
     }
-    Ok(rustix::fs::syncfs(File::open(root)?)?)
+    let root = File::open(root)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(&root)?;
+    root.sync_all()
 }
 
 impl Blobs {

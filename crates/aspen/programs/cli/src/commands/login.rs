@@ -105,8 +105,7 @@ pub(super) async fn login(
         ));
     };
     let context = place(arguments.context.as_deref(), target, &ticket)?;
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    client.send(LogIn { machine: host.trim().chars().take(16).collect() }).await?;
+    client.send(LogIn { machine: net_node::host_name().chars().take(16).collect() }).await?;
     context
         .write(&ticket, &token)
         .and_then(|()| context.select())

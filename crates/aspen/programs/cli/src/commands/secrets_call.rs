@@ -35,6 +35,7 @@ impl TokenSource {
     }
 
     /// The files that may have a token or the ticket.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only sandboxes hide them"))]
     pub(super) fn files(&self) -> Vec<PathBuf> {
         self.given_in.iter().chain(&self.ticket).chain(&self.root).cloned().collect()
     }

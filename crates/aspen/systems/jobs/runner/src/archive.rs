@@ -4,13 +4,13 @@
 //! link is packed as a link, and never followed; no artifact has a link that leads out of the job's folder.
 
 use std::cell::Cell;
-use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use aspen_ci::Glob;
+use aspen_worker::{Packer, explained};
 use net_console::size;
 use serde::{Deserialize, Serialize};
 use tar::EntryType;
@@ -38,13 +38,6 @@ pub(crate) struct Output {
     pub(crate) paths: Vec<String>,
     pub(crate) is_cache: bool,
     pub(crate) max_bytes: u64,
-}
-
-/// An error with its causes, which the tar library keeps out of its text.
-pub(crate) fn explained(start: &str, error: &io::Error) -> io::Error {
-    let causes =
-        std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-    io::Error::other(causes.fold(start.to_owned(), |text, cause| format!("{text}: {cause}")))
 }
 
 fn patterns(paths: &[String]) -> io::Result<Vec<Glob>> {
@@ -126,28 +119,47 @@ fn unpack(
         if bytes > limit.0 {
             return Err(too_large(limit));
         }
-        let path = folder.join(&parent).join(last);
         fs::create_dir_all(folder.join(&parent))?;
-        // This fails for a folder, which stays.
-        let _ = fs::remove_file(&path);
-        match kind {
-            EntryType::Directory => {
-                fs::create_dir_all(&path)?;
-                // Its files come later, and must be removable.
-                fs::set_permissions(
-                    &path,
-                    Permissions::from_mode(entry.header().mode()? & 0o777 | 0o700),
-                )?;
-            }
-            EntryType::Link => {
-                let target = entry.link_name()?.and_then(|target| resolve(folder, &target));
-                fs::hard_link(folder.join(target.ok_or_else(|| leads_out(&name))?), &path)?;
-            }
-            EntryType::Char | EntryType::Block | EntryType::Fifo => {}
-            _ => drop(entry.unpack(&path)?),
-        }
+        let written = write_entry(&mut entry, folder, &folder.join(&parent).join(last));
+        written.map_err(|error| explained(&name.to_string_lossy(), &error))?;
     }
     Ok(bytes)
+}
+
+/// Creates the file of an entry at a path in `folder`. No link is on the way to that path.
+fn write_entry(
+    entry: &mut tar::Entry<'_, Metered<'_>>,
+    folder: &Path,
+    path: &Path,
+) -> io::Result<()> {
+    let kind = entry.header().entry_type();
+    if kind.is_hard_link() {
+        // The target may be a symbolic link, which gets a second name and is not followed.
+        let name = entry.link_name()?.unwrap_or_default();
+        let inside = name.parent().and_then(|parent| resolve(folder, parent));
+        let (parent, last) = inside.zip(name.file_name()).ok_or_else(|| leads_out(&name))?;
+        let target = folder.join(parent).join(last);
+        // GNU tar packs a file that is named twice as a link to itself.
+        if target == path {
+            return Ok(());
+        }
+        let _ = fs::remove_file(path);
+        return fs::hard_link(target, path);
+    }
+    // This fails for a folder, which stays.
+    let _ = fs::remove_file(path);
+    match kind {
+        EntryType::Directory => {
+            fs::create_dir_all(path)?;
+            // Its files come later, and must be removable.
+            fs::set_permissions(
+                path,
+                Permissions::from_mode(entry.header().mode()? & 0o777 | 0o700),
+            )
+        }
+        EntryType::Char | EntryType::Block | EntryType::Fifo => Ok(()),
+        _ => entry.unpack(path).map(drop),
+    }
 }
 
 impl Input {
@@ -184,33 +196,6 @@ pub(crate) fn unpack_image(
     Ok(bytes)
 }
 
-/// Packs all files, folders and links of a folder, without other file systems that are mounted in it.
-pub(crate) fn pack_image(folder: &Path, out: impl Write) -> io::Result<()> {
-    let (mut archive, mut first_names) = (tar::Builder::new(out), HashMap::new());
-    archive.follow_symlinks(false);
-    archive.sparse(false);
-    for entry in WalkDir::new(folder).same_file_system(true).min_depth(1).sort_by_file_name() {
-        let entry = entry?;
-        let (name, found) =
-            (entry.path().strip_prefix(folder).unwrap_or(entry.path()), entry.metadata()?);
-        if found.is_file() && found.nlink() > 1 {
-            let first: &PathBuf = first_names.entry(found.ino()).or_insert_with(|| name.to_owned());
-            if first != name {
-                let mut header = tar::Header::new_gnu();
-                header.set_entry_type(EntryType::Link);
-                header.set_size(0);
-                archive.append_link(&mut header, name, first)?;
-                continue;
-            }
-        }
-        if found.is_file() || found.is_dir() || found.is_symlink() {
-            let appended = archive.append_path_with_name(entry.path(), name);
-            appended.map_err(|error| explained(&name.to_string_lossy(), &error))?;
-        }
-    }
-    archive.into_inner()?.flush()
-}
-
 impl Output {
     pub(crate) fn pack(&self, folder: &Path, user: Ids) -> io::Result<()> {
         let file = OpenOptions::new().write(true).open(&self.file)?;
@@ -228,9 +213,7 @@ impl Output {
     fn write(&self, folder: &Path, out: impl Write) -> io::Result<()> {
         let patterns = patterns(&self.paths)?;
         let name = |path: &Path| path.strip_prefix(folder).unwrap_or(path).to_owned();
-        let (mut archive, mut unmatched) = (tar::Builder::new(out), patterns.clone());
-        archive.follow_symlinks(false);
-        archive.sparse(false);
+        let (mut archive, mut unmatched) = (Packer::new(out), patterns.clone());
         let walk = WalkDir::new(folder).min_depth(1).sort_by_file_name();
         let is_on_the_way = |path: &Path| {
             patterns.iter().any(|own| own.reaches_into(&name(path).to_string_lossy()))
@@ -248,13 +231,13 @@ impl Output {
                 {
                     return Err(leads_out(&name));
                 }
-                archive.append_path_with_name(entry.path(), &name)?;
+                archive.add(entry.path(), &name)?;
                 unmatched.retain(|pattern| !covers(pattern));
             }
         }
         match unmatched.first().filter(|_| !self.is_cache || unmatched.len() == patterns.len()) {
             Some(pattern) => Err(io::Error::other(format!("no file matches {}", pattern.as_str()))),
-            None => archive.into_inner()?.flush(),
+            None => archive.finish(),
         }
     }
 }

@@ -7,11 +7,11 @@ use std::fs::File;
 use std::sync::Arc;
 
 use aspen_api::ApiError;
-use aspen_blobs::{BlobsError, Rights, RowBlobs, large, with_blobs};
+use aspen_blobs::{Rights, with_blobs};
 use aspen_client::Client;
-use aspen_jobs::shell::{Packed, PackedBlob, ShellJob};
-use aspen_worker::Task;
-use net_blobs::{BlobError, Blobs, KeepOptions};
+use aspen_jobs::shell::{Packed, ShellJob};
+use aspen_worker::{Task, store_archive};
+use net_blobs::{BlobError, Blobs};
 
 use crate::archive::{Bounded, Input, Output};
 use crate::images::Image;
@@ -51,23 +51,6 @@ pub(crate) async fn fetch(
     // A job does not wait for its cache, which may be lost for good.
     let get = || async { if is_cache { get().await } else { task.persist(&get).await } };
     task.read_with_retry(get).await.map(|_| file).map_err(|error| error.message)
-}
-
-/// Stores a file. No key refers to its blob: a hold keeps it for a day, or until a pipeline has taken it over.
-pub(crate) async fn put(
-    client: &Client,
-    team: Option<&str>,
-    file: &File,
-) -> Result<PackedBlob, ApiError> {
-    let (path, options) = (&path_of(file), &KeepOptions::named(large::NAME));
-    let put = |blobs: Blobs| async move {
-        let file = File::open(path).map_err(BlobError::from)?;
-        let blobs = RowBlobs::of_client(client, &blobs).for_team(team);
-        let (stored, hold) = blobs.put(file, options).await?;
-        let (blob, bytes) = (stored.hash.to_string(), stored.data.bytes);
-        Ok::<_, BlobsError>(PackedBlob { blob, bytes, hold: hold.hand_over().await? })
-    };
-    Ok(with_blobs(client, Rights::Write, put).await?)
 }
 
 impl Files {
@@ -138,8 +121,8 @@ impl Files {
                 }
                 // A job does not wait for room for its cache.
                 match is_cache {
-                    true => put(client, task.team().name(), file).await,
-                    false => task.persist(|| put(client, task.team().name(), file)).await,
+                    true => store_archive(client, task.team().name(), file).await,
+                    false => task.persist(|| store_archive(client, task.team().name(), file)).await,
                 }
             };
             match store.await.map_err(|error| error.message) {

@@ -4,51 +4,22 @@
 //! Invariant: no image is removed while a job uses it. All are removed when the worker ends.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter};
-use std::os::unix::fs::FileExt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use aspen_api::{ApiError, ErrorCode};
 use aspen_client::Client;
-use aspen_worker::Task;
+use aspen_worker::{Task, explained};
 use net_types::lock;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
-use crate::archive::{explained, pack_image, unpack_image};
-use crate::files::{fetch, put};
+use crate::archive::unpack_image;
+use crate::files::fetch;
 use crate::janitor::Janitor;
 use crate::limits::MAX_IDLE_IMAGES;
 use crate::paths::{create_private, random_name};
 use crate::user::{Ids, as_user};
-
-/// Stores a folder or a tar archive as an image, and returns the hash of its blob. The cluster keeps the blob
-/// for a day. `INVALID_REQUEST` if the path cannot be read or is no image.
-pub async fn store_image(client: &Client, path: &Path) -> Result<String, ApiError> {
-    let own = path.to_owned();
-    let file = spawn_blocking(move || archive_of(&own)).await.unwrap_or_else(|it| Err(it.into()));
-    let file = file.map_err(|error| {
-        let error = explained(&format!("cannot use {} as an image", path.display()), &error);
-        ApiError::new(ErrorCode::InvalidRequest, error.to_string())
-    })?;
-    Ok(put(client, None, &file).await?.blob)
-}
-
-fn archive_of(path: &Path) -> io::Result<File> {
-    if path.is_dir() {
-        let file = tempfile::tempfile()?;
-        pack_image(path, BufWriter::new(&file))?;
-        return Ok(file);
-    }
-    let (file, mut magic) = (File::open(path)?, [0; 5]);
-    if file.read_exact_at(&mut magic, 257).is_err() || &magic != b"ustar" {
-        return Err(io::Error::other(
-            "it is neither a folder nor a tar archive without compression",
-        ));
-    }
-    Ok(file)
-}
 
 /// The folder of an image. Dropping it removes the files.
 struct Unpacked {

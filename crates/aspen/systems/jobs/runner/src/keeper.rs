@@ -35,7 +35,7 @@ pub(crate) use self::oci::Runtime;
 pub(crate) use self::sandbox::{Backend, SandboxSpec, system_paths};
 pub(crate) use self::vm::Vm;
 use self::watch::Watch;
-pub use self::watch::{GRACE, exit_code_in, is_termination};
+pub use self::watch::{GRACE, is_termination};
 use crate::archive::{Input, Output};
 use crate::cgroup::Cgroups;
 use crate::user::Ids;

@@ -29,8 +29,7 @@ mod paths;
 mod runner;
 mod user;
 
-pub use images::store_image;
-pub use keeper::{GRACE, exit_code_in, is_termination, keep_if_asked};
+pub use keeper::{GRACE, is_termination, keep_if_asked};
 pub use options::{Isolation, Limits, Mount, Options, Sandbox};
 pub use runner::{Runner, StartError};
 pub use user::User;

@@ -6,6 +6,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// How the error of a job begins if its command has failed. The exit code follows.
+pub const EXIT_CODE: &str = "exit code ";
+
+/// The exit code that the error of a job names.
+pub fn exit_code_in(error: &str) -> Option<u8> {
+    error.strip_prefix(EXIT_CODE)?.parse().ok()
+}
+
 /// The data of such a job, as JSON. Empty data is the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -20,14 +20,18 @@
 //! Invariants: a worker keeps each job that it has got with heartbeats, until the cluster has its outcome; it
 //! outlasts any outage of the cluster, and never has more jobs than slots.
 
+mod archives;
 mod clock;
 mod jobs;
 pub mod limits;
 mod link;
+mod packer;
 mod task;
 mod worker;
 
+pub use archives::{store_archive, store_image};
 pub use jobs::{submit, wait};
 pub use link::{Link, persist, store_blob};
+pub use packer::{Packer, explained};
 pub use task::{Interruption, Task};
 pub use worker::{Worker, WorkerOptions};

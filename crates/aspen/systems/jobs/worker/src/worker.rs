@@ -56,10 +56,9 @@ impl WorkerOptions {
             return invalid("the lease of a worker lasts from one second to one hour".to_owned());
         }
         self.offers.iter().try_for_each(|offer| offer.policy.validate())?;
-        let mut name = self.name.unwrap_or_else(|| {
-            let machine = std::fs::read_to_string("/proc/sys/kernel/hostname");
-            format!("{}:{}", machine.as_deref().map_or("worker", str::trim), std::process::id())
-        });
+        let mut name = self
+            .name
+            .unwrap_or_else(|| format!("{}:{}", net_node::host_name(), std::process::id()));
         name.truncate(name.floor_char_boundary(MAX_WORKER_NAME_BYTES));
         let (offers, slots, lease_ms) = (self.offers, self.slots, self.lease.as_millis() as u64);
         Ok(WorkerSpec {

@@ -95,9 +95,12 @@ pub(crate) fn own_name() -> Result<String, Failure> {
     let mut random = [0; 8];
     let failed = |error| Failure::not_connected(format!("the system's random source: {error}"));
     OsRng.try_fill_bytes(&mut random).map_err(failed)?;
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host = if host.trim().is_empty() { "host" } else { host.trim() };
-    Ok(format!("{host}.{}.{:016x}", std::process::id(), u64::from_be_bytes(random)))
+    Ok(format!(
+        "{}.{}.{:016x}",
+        net_node::host_name(),
+        std::process::id(),
+        u64::from_be_bytes(random)
+    ))
 }
 
 /// Reads a time to live.

@@ -10,8 +10,8 @@ use aspen_jobs::limits::MAX_JOB_WAIT;
 use aspen_jobs::requests::{
     CancelJob, GetJob, GetJobStats, JobDetails, JobStats, ReadJobLog, Until,
 };
+use aspen_jobs::shell::exit_code_in;
 use aspen_jobs::{Job, JobId, JobStatus, JobType};
-use aspen_runner::exit_code_in;
 use aspen_worker::{Link, persist};
 use net_commands::{output_closed, say};
 use net_types::visible;

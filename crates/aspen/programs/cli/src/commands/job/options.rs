@@ -131,7 +131,7 @@ impl CommandOptions {
                 "the cluster keeps the image of a path for one day only. Store a tar archive of it with \
                  `aspen-cli blob put`, and pass its hash to --image",
             )),
-            None => Ok(Some(aspen_runner::store_image(client, path).await?)),
+            None => Ok(Some(aspen_worker::store_image(client, path).await?)),
         }
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct BuildArguments {
 async fn send(client: &Client, build: &mut BuildArguments) -> Result<Option<String>, Failure> {
     let base = build.source.clone().unwrap_or_else(|| ".".into());
     if !base.is_dir() {
-        return Ok(Some(aspen_runner::store_image(client, &base).await?));
+        return Ok(Some(aspen_worker::store_image(client, &base).await?));
     }
     if build.file.is_none() && build.targets.is_empty() {
         build.targets.push(".".to_owned());
@@ -65,7 +65,7 @@ async fn send(client: &Client, build: &mut BuildArguments) -> Result<Option<Stri
     };
     let copy = source.tracked_copy().map_err(failed)?;
     let folder = copy.as_ref().map_or(source.root.as_path(), tempfile::TempDir::path);
-    Ok(Some(aspen_runner::store_image(client, folder).await?))
+    Ok(Some(aspen_worker::store_image(client, folder).await?))
 }
 
 pub(super) async fn run(client: &Client, mut build: BuildArguments) -> Result<Outcome, Failure> {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 use tempfile::{NamedTempFile, TempDir};
 
@@ -99,11 +99,45 @@ fn a_cache_restores_only_its_paths() {
 fn a_cut_or_abandoned_image_is_refused() {
     let (all, work) = folders();
     let file = NamedTempFile::new().unwrap();
-    pack_image(&work, &file).unwrap();
+    let mut archive = tar::Builder::new(&file);
+    archive.append_dir_all("", work).and_then(|()| archive.finish()).unwrap();
     let unpack = |name, is_abandoned: bool| {
         unpack_image(&file.reopen().unwrap(), &all.path().join(name), 1 << 20, &|| is_abandoned)
     };
     assert!(unpack("whole", false).is_ok() && unpack("abandoned", true).is_err());
     file.as_file().set_len(1_024).unwrap();
     assert!(unpack("cut", false).is_err());
+}
+
+#[test]
+fn links_arrive_as_they_were() {
+    let (all, work) = folders();
+    fs::hard_link(work.join("out/a.deb"), work.join("out/second")).unwrap();
+    let targets = ["x//y/./z/".to_owned(), "long//".repeat(40)];
+    for (name, target) in ["out/short", "out/long"].into_iter().zip(&targets) {
+        symlink(target, work.join(name)).unwrap();
+    }
+    let (file, paths) = (NamedTempFile::new().unwrap(), vec!["out".to_owned()]);
+    let output = Output { file: file.path().into(), paths, is_cache: false, max_bytes: 1 << 20 };
+    output.pack(&work, None).unwrap();
+    let image = all.path().join("image");
+    unpack_image(file.as_file(), &image, 1 << 20, &|| false).unwrap();
+    assert_eq!(image.join("out/second").metadata().unwrap().nlink(), 2);
+    let read = |name| fs::read_link(image.join(name)).unwrap().into_os_string();
+    assert_eq!(["out/short", "out/long"].map(read), targets.map(std::ffi::OsString::from));
+}
+
+#[test]
+fn a_hard_link_may_name_a_symbolic_link_or_itself() {
+    let (all, file) = (tempfile::tempdir().unwrap(), NamedTempFile::new().unwrap());
+    let (mut archive, mut header) = (tar::Builder::new(&file), tar::Header::new_gnu());
+    header.set_size(0);
+    let (soft, hard) = (EntryType::Symlink, EntryType::Link);
+    for (kind, name, target) in [(soft, "y", "/etc/passwd"), (hard, "z", "y"), (hard, "z", "z")] {
+        header.set_entry_type(kind);
+        archive.append_link(&mut header, name, target).unwrap();
+    }
+    archive.finish().unwrap();
+    unpack_image(&file.reopen().unwrap(), &all.path().join("image"), 1 << 20, &|| false).unwrap();
+    assert_eq!(fs::read_link(all.path().join("image/z")).unwrap(), Path::new("/etc/passwd"));
 }

@@ -15,6 +15,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use aspen_jobs::shell::exit_code_in;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde::Deserialize;
@@ -163,7 +164,7 @@ pub(super) fn run(
     let error = built.start(launch)?.until_empty(None);
     // `bwrap` reports an exit code only if it has started the command.
     let has_run = next_status(&mut built.status).is_some_and(|status| status.exit_code.is_some());
-    if !has_run && error.as_deref().and_then(super::exit_code_in) == Some(1) {
+    if !has_run && error.as_deref().and_then(exit_code_in) == Some(1) {
         return Err(launch.not_started("the sandbox has no such program, or cannot execute it"));
     }
     Ok(error.map_or_else(|| built.folder.results(launch), Err))

@@ -18,13 +18,14 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use aspen_jobs::limits::MAX_JOB_VALUE_BYTES;
+use aspen_worker::explained;
 use net_console::size;
 use rustix::fs::{Mode, OFlags, fstatvfs, openat};
 use rustix::io::Errno;
 use walkdir::WalkDir;
 
 use super::{Ending, Launch, Report};
-use crate::archive::{Input, explained};
+use crate::archive::Input;
 use crate::paths::{create_private, path_of, resolve};
 use crate::user::{Ids, as_user};
 

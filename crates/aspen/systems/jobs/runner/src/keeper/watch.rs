@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use aspen_jobs::shell::EXIT_CODE;
 use net_console::size;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, getpgid, kill_process, kill_process_group, wait};
@@ -20,12 +21,6 @@ pub const GRACE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(100);
 /// The error of a job that the worker has stopped.
 pub(super) const STOPPED: &str = "it was stopped";
-const EXIT_CODE: &str = "exit code ";
-
-/// The exit code that the error of a job names.
-pub fn exit_code_in(error: &str) -> Option<u8> {
-    error.strip_prefix(EXIT_CODE)?.parse().ok()
-}
 
 /// Whether the error of a job says that SIGTERM has ended it, or a program of its script.
 pub fn is_termination(error: &str) -> bool {

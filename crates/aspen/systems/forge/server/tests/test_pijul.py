@@ -234,6 +234,26 @@ class Pijul(unittest.TestCase):
         logs = (clone("log", "--hash-only").split() for clone in [self.work, Clone(self.url(2))])
         self.assertCountEqual(*logs)
 
+    def test_a_file_comes_back_in_a_repository_with_two_roots(self):
+        # The hashes decide which root a hunk names.
+        for _ in range(8):
+            cluster.cli("repo", "clear", self.name, "--yes")
+            self.credentials = self.password(self.token)
+            one, other = Clone(self.url()), Clone(self.url(1))
+            for clone, name in [(one, "f"), (other, "g")]:
+                clone.record(name, "1\n2\n3\n")
+                clone("push", "-a")
+            one("pull", "-a")
+            other("pull", "-a")
+            (one.path / "f").unlink()
+            one("record", "-am", "gone")
+            one("push", "-a")
+            other.record("f", "1\n2\n3\n4\n")
+            other("pull", "-a")
+            other("record", "-am", "solved", "--accept-conflict-markers")
+            other("push", "-a")
+            self.assertEqual(Clone(self.url(2)).files(), other.files())
+
     def test_an_old_database_and_damaged_changes_in_a_cache_are_noticed(self):
         self.assert_cloned(0)
         database = self.caches()[0] / ".pijul/pristine/db"

@@ -6,7 +6,7 @@
 //!   the current channel, which stays empty, and at the regular end of a session that applies a change.
 //! - It is used only in the repository's turn, by work that runs to its end.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::MetadataExt;
@@ -40,6 +40,11 @@ const ROLLBACK: &str = "rollback";
 pub(crate) fn with_database(cache: &Path, repo: &Repo) -> Repo {
     let database = cache.join(DATABASE).metadata().map_or(0, |file| file.blocks() * 512);
     Repo { bytes: repo.bytes + database, ..repo.clone() }
+}
+
+/// A hash as `pijul` writes it. The last byte stands for BLAKE3.
+fn text_of(hash: [u8; 32]) -> String {
+    BASE32_NOPAD.encode(&[&hash[..], &[1]].concat())
 }
 
 /// Reads an answer to `state`.
@@ -234,7 +239,7 @@ impl<'e> Cache<'e> {
     }
 
     /// The checks of `outline.rs`.
-    async fn inspect(&self, change: &PijulHash, data: Part) -> ApiResult<()> {
+    async fn inspect(&self, channel: &str, change: &PijulHash, data: Part) -> ApiResult<()> {
         let refused = |why: &str| invalid(format!("the change {change} is rejected: {why}"));
         let file = tempfile::tempfile_in(&self.folder).map_err(file_error)?;
         self.fetch(data, &file).await?;
@@ -257,33 +262,47 @@ impl<'e> Cache<'e> {
                 return Err(refused("it would make a file's name of unchecked bytes"));
             }
         }
-        match self.depends_on_creators(outline, deadline).await? {
+        match self.has_all(channel, self.undeclared_creators(outline, deadline).await?).await? {
             true => Ok(()),
             false => Err(refused(UNDECLARED)),
         }
     }
 
-    /// Whether a change depends, also indirectly, on the changes that have added its files. A dependency that
-    /// edits the same file has passed this check, so the search is short for an honest change.
-    async fn depends_on_creators(&self, outline: Outline, deadline: Instant) -> ApiResult<bool> {
+    /// Whether a channel has these changes, so that a clone gets them first. In a repository with two roots,
+    /// `pijul` may name the other root as a hunk's file, without depending on it.
+    async fn has_all(&self, channel: &str, changes: BTreeSet<[u8; 32]>) -> ApiResult<bool> {
+        if changes.is_empty() {
+            return Ok(true);
+        }
+        let list = self.ask(&format!("changelist {channel} 0")).await?;
+        let list = String::from_utf8_lossy(&list);
+        let listed: BTreeSet<_> = list.lines().filter_map(|line| line.split('.').nth(1)).collect();
+        Ok(changes.into_iter().all(|hash| listed.contains(&*text_of(hash))))
+    }
+
+    /// The changes that have added the files of a change, and on which it depends not even indirectly. A
+    /// dependency that edits the same file has passed this check, so the search is usually short.
+    async fn undeclared_creators(
+        &self,
+        outline: Outline,
+        deadline: Instant,
+    ) -> ApiResult<BTreeSet<[u8; 32]>> {
         let (mut missing, mut seen) =
             (&outline.creators - &outline.dependencies, outline.dependencies);
         let mut queue: VecDeque<_> = seen.iter().copied().collect();
-        while !missing.is_empty() {
-            let Some(hash) = queue.pop_front() else { return Ok(false) };
+        while let Some(hash) = queue.pop_front().filter(|_| !missing.is_empty()) {
             let Outline { dependencies, creators, .. } = self.outline_of(hash, deadline).await?;
             for found in dependencies.iter().chain(&creators) {
                 missing.remove(found);
             }
             queue.extend(dependencies.into_iter().filter(|hash| seen.insert(*hash)));
         }
-        Ok(true)
+        Ok(missing)
     }
 
     /// The outline of a change that the repository must have.
     async fn outline_of(&self, hash: [u8; 32], deadline: Instant) -> ApiResult<Outline> {
-        // The last byte stands for BLAKE3.
-        let change = BASE32_NOPAD.encode(&[&hash[..], &[1]].concat());
+        let change = text_of(hash);
         let key = (
             self.edit.row.repo.content_id,
             change.parse().map_err(|_| invalid("a hash is damaged"))?,
@@ -318,8 +337,8 @@ impl<'e> Cache<'e> {
                  record a new one and do not amend it"
             )),
         };
-        self.inspect(change, data).await?;
         let (channel, before) = channel.map_or((EMPTY, None), |(id, state)| (id, Some(state)));
+        self.inspect(channel, change, data).await?;
         let apply = format!("apply {channel} {change} {}", data.bytes);
         let more = format!("state {channel} \nid {ROLLBACK}");
         let Output { stdout, error } = self.session(&apply, Some((data, &more))).await?;

@@ -132,6 +132,8 @@ record! {
         pub version: String [MAX_VERSION_BYTES],
         /// The highest feature level that it understands.
         pub top_level: Level,
+        /// Whether it rejects requests without a token.
+        pub requires_tokens: bool,
     }
 
     /// A member and where it can be reached.

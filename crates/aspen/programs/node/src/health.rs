@@ -10,7 +10,7 @@ use aspen_api::service::Services;
 use aspen_blobs::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
 use aspen_door::Tls;
-use aspen_part::Site;
+use aspen_part::{Site, TokenPolicy};
 use net_blobs::Inventory;
 use net_health::{Dataset, Fault, Holder, Listing, Names, Page, Status, Unit};
 use net_host::health::HealthOptions;
@@ -44,7 +44,7 @@ pub(crate) fn options(
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
     let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
     let (asked, named, tables) = (node.clone(), node.clone(), site.tables.clone());
-    let tls = tls.cloned();
+    let (tls, own) = (tls.cloned(), site.clone());
     let faults = move || {
         let store = asked.health().reasons.into_iter().map(|reason| fault("store", reason));
         let systems = services
@@ -53,7 +53,7 @@ pub(crate) fn options(
             .map(|reason| fault(reason.text.clone().split(':').next().unwrap_or_default(), reason));
         let now = (asked.wall().0 / 1_000) as i64;
         let certificate = tls.as_ref().and_then(|tls| of_certificates(&tls.chain(), now));
-        store.chain(systems).chain(certificate).collect()
+        store.chain(systems).chain(certificate).chain(of_tokens(&own)).collect()
     };
     let is_of_rows = move |name: &str| {
         name == aspen_blobs::large::NAME
@@ -71,6 +71,14 @@ pub(crate) fn options(
 fn fault(system: &str, reason: HealthReason) -> Fault {
     let status = if reason.prevents.is_some() { Status::Unhealthy } else { Status::Degraded };
     Fault::new(status, system, reason.text)
+}
+
+/// One member without tokens opens the data of all.
+fn of_tokens(site: &Site) -> Option<Fault> {
+    let is_open = site.ports.tokens != TokenPolicy::Required && site.any_member_requires_tokens();
+    let text = "it accepts clients without a token, but other members require tokens. Restart it with \
+                --require-token-auth";
+    is_open.then(|| Fault::new(Status::Degraded, "tokens", text))
 }
 
 fn of_certificates(chain: &[Vec<u8>], now: i64) -> Option<Fault> {

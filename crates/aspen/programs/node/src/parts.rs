@@ -103,6 +103,8 @@ impl Parts {
         let machine = machine::watch(&settings.machine, &folder, &mesh);
         let located = machine::locate(&settings.location, &mesh);
         located.map_err(|error| crate::settings::value("--zone", error))?;
+        let announced = settings.tokens.announce(&mesh);
+        announced.map_err(|error| crate::settings::value("--require-token-auth", error))?;
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let backup =

@@ -156,6 +156,7 @@ fn node_samples() -> Vec<Sample> {
         addr: addr(),
         version: "0.1.0".into(),
         top_level: Level(2),
+        requires_tokens: true,
     };
     vec![
         Sample::of(Ping {}, Pong {}),

@@ -61,7 +61,7 @@ record! {
         pub era: Revision,
         /// The first mesh secret, in hexadecimal digits.
         pub secret: SecretText,
-        /// Whether the leader rejects requests without a token.
+        /// Whether any running member rejects requests without a token.
         pub requires_tokens: bool,
     }
 

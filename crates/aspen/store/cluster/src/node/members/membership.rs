@@ -76,6 +76,19 @@ pub(super) fn ensure_fits(id: MemberId, info: &NodeInfoResult, level: Level) -> 
     })
 }
 
+/// A member that requires no tokens would show all data at its doors, and to all clients once it leads.
+pub(super) fn ensure_guarded(
+    id: MemberId,
+    info: &NodeInfoResult,
+    requires_tokens: bool,
+) -> Allowed {
+    ensure(info.requires_tokens || !requires_tokens, || {
+        conflict(format!(
+            "this cluster requires tokens, and node {id} does not. Restart it with --require-token-auth"
+        ))
+    })
+}
+
 /// What a node that is to join says of its cluster: two clusters' logs must not be mixed. A node that
 /// was removed still knows members.
 pub(super) fn ensure_no_other_cluster(
@@ -284,6 +297,7 @@ mod tests {
             addr: addr(5),
             version: "1".into(),
             top_level: Level(top),
+            requires_tokens: false,
         };
         let fits = |info| ensure_fits(MemberId(5), &info, Level(2));
         assert_eq!(fits(info(5, 2)), Ok(()));

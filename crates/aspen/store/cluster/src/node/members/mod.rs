@@ -31,8 +31,8 @@ use crate::member_file::new_cluster;
 use crate::rows::{EXPUNGED, KeyOwner, LEFT, TOKEN_KEYS};
 use crate::types::{Member, Membership, Types};
 use membership::{
-    Learner, UnfinishedChange, conflict, ensure_fits, ensure_no_other_cluster, ensure_promotable,
-    is_near, moved, silent, taken,
+    Learner, UnfinishedChange, conflict, ensure_fits, ensure_guarded, ensure_no_other_cluster,
+    ensure_promotable, is_near, moved, silent, taken,
 };
 
 pub(super) use membership::Changed;
@@ -206,6 +206,7 @@ impl Members {
         let info = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetNodeInfo {}).await;
         let info = info.and_then(Result::ok).ok_or_else(|| silent(id))?;
         ensure_fits(id, &info, self.consensus.applied.level())?;
+        ensure_guarded(id, &info, !self.consensus.config.authorizer.trusts_mesh())?;
         let state = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {}).await;
         self.consensus
             .members(|members| ensure_no_other_cluster(members, id, addr.entity_id, state))

@@ -164,6 +164,7 @@ impl ClusterNode {
             addr: config.addr.clone(),
             version: config.version.clone(),
             top_level: config.top_level,
+            requires_tokens: !config.authorizer.trusts_mesh(),
         }
     }
 

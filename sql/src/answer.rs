@@ -81,13 +81,22 @@ fn bind(plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
             (Value::String(text), _) => Ok(text.into()),
             (Value::Null, _) => Ok(ScalarValue::Null),
             (Value::Bool(flag), _) => Ok(flag.into()),
-            (Value::Number(number), _) => {
-                let integer = number.as_i64().map(Into::into).or(number.as_u64().map(Into::into));
-                Ok(integer.unwrap_or(number.as_f64().into()))
-            }
+            (Value::Number(value), _) => exact(number, &value),
             (other, _) => Ok(other.to_string().into()),
         });
     plan.with_param_values(scalars.collect::<Result<Vec<ScalarValue>>>()?)
+}
+
+/// Refuses a float beyond the range of `bigint`: it may be an integer that a parser of JSON has rounded.
+fn exact(parameter: usize, value: &serde_json::Number) -> Result<ScalarValue> {
+    let integer = value.as_i64().map(Into::into).or(value.as_u64().map(Into::into));
+    let float = value.as_f64().filter(|float| float.abs() < i64::MAX as f64);
+    integer.or(float.map(Into::into)).map(Ok).unwrap_or_else(|| {
+        fail(
+            ErrorKind::Invalid,
+            format!("${parameter} is too large for a number in JSON. Pass it as text"),
+        )
+    })
 }
 
 /// Decimals, infinities and types that JSON lacks become text.

@@ -14,8 +14,9 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::{
-    DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier,
-    Statement, TableFactor, Value, VisitMut, VisitorMut,
+    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
+    SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value, ValueWithSpan,
+    VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -51,6 +52,18 @@ impl VisitorMut for Adapter {
         }
     }
 
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        // DataFusion would round it to a float.
+        if let Some(digits) = number_in(expression).filter(|number| is_large_integer(number)) {
+            let width = digits.trim_start_matches('-').len() as u64;
+            let data_type = DataType::Numeric(ExactNumberInfo::PrecisionAndScale(width, 0));
+            let expr = Box::new(Expr::value(Value::SingleQuotedString(digits)));
+            *expression =
+                Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+        }
+        Continue(())
+    }
+
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
         match expression {
             Expr::SimilarTo { .. } => {
@@ -84,8 +97,55 @@ impl VisitorMut for Adapter {
     }
 }
 
+/// The text of a literal number, with its sign.
+fn number_in(expression: &Expr) -> Option<String> {
+    match expression {
+        Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
+            Some(text.replace('_', ""))
+        }
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, Expr::Value(_)) => {
+            Some(format!("-{}", number_in(expr)?))
+        }
+        Expr::Nested(inner) => number_in(inner),
+        _ => None,
+    }
+}
+
+fn is_large_integer(number: &str) -> bool {
+    !number.contains(['.', 'e', 'E'])
+        && number.parse::<i64>().is_err()
+        && number.parse::<u64>().is_err()
+}
+
+/// Lets a cast read a number from its text. Otherwise the number would be rounded to a float first, and a field
+/// that does not fit would be `NULL`.
+fn cast_from_text(value: &mut Expr, is_decimal: bool) {
+    match value {
+        Expr::Nested(inner) => cast_from_text(inner, is_decimal),
+        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } => *op = BinaryOperator::LongArrow,
+        Expr::BinaryOp { op: op @ BinaryOperator::HashArrow, .. } => {
+            *op = BinaryOperator::HashLongArrow;
+        }
+        _ => {
+            if let Some(text) = number_in(value).filter(|it| is_decimal && !it.contains(['e', 'E']))
+            {
+                *value = Expr::value(Value::SingleQuotedString(text));
+            }
+        }
+    }
+}
+
 fn adapt_cast(value: &mut Expr, to: &mut DataType) {
     match (&*to, value) {
+        (DataType::Numeric(_) | DataType::Decimal(_), value) => cast_from_text(value, true),
+        (
+            DataType::Int(_)
+            | DataType::Integer(_)
+            | DataType::Int4(_)
+            | DataType::Int8(_)
+            | DataType::BigInt(_),
+            value,
+        ) => cast_from_text(value, false),
         // DataFusion's has only 32 bits.
         (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
         (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,

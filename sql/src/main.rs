@@ -12,6 +12,7 @@ mod error;
 mod fragment;
 mod functions;
 mod gaps;
+mod json;
 mod link;
 mod logs;
 mod postgres;

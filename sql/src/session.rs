@@ -23,6 +23,7 @@ use tokio::sync::Mutex;
 
 use crate::error::fail;
 use crate::fragment::SplitAtLogs;
+use crate::json::CheckedGet;
 use crate::link::Link;
 use crate::logs::LogFunction;
 use crate::settings::{Options, Settings};
@@ -52,6 +53,8 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
     let mut context = SessionContext::new_with_config_rt(config, runtime);
     datafusion_functions_json::register_all(&mut context)?;
+    context.register_udf(CheckedGet::new().into());
+    context.add_analyzer_rule(Arc::new(CheckedGet::new()));
     Ok(context)
 }
 

@@ -58,6 +58,22 @@ class Clients(Case):
             for rest in refused:
                 self.assertRaises(psycopg.NotSupportedError, own.execute, f"SELECT {rest}")
 
+    def test_no_digit_of_a_large_number_is_lost(self):
+        field = """'{"a": {"b": 9223372036854775808, "c": 7, "d": null}}'::json->'a'"""
+        exact = [
+            "18446744073709551617 = 18446744073709551618", "-9223372036854775809 < -9223372036854775808",
+            "(123456789012345678901234567890 + 1)::text", "(-1234567890123456.78)::numeric(20, 2)::text",
+            f"({field}->'b')::numeric(38)::text", f"({field}->'c')::int", f"{field}->'none' IS NULL",
+        ]
+        with postgres() as peer, self.it.connect() as own:
+            for value in exact:
+                with self.subTest(value):
+                    query = f"SELECT {value.replace('::json', '::jsonb')}"
+                    self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
+            self.assertEqual(own.execute(f"SELECT {field}->'d' IS NULL").fetchall(), [(True,)])
+            for value in [f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", "9" * 77]:
+                self.assertRaises(psycopg.Error, own.execute, f"SELECT {value}")
+
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}
         self.assertLess({table["name"] for table in self.it.json("table", "ls")["tables"]}, names)
@@ -108,6 +124,8 @@ class Clients(Case):
         query = "'SELECT key FROM kv WHERE key = $1'"
         python = f"from net_mesh.blocking import Cluster\nwith Cluster.connect() as c: print(c.sql({query}, 'app/01'))"
         self.assertEqual(self.it.run(PROGRAMS.parent / "sdk-python/venv/bin/python", "-c", python), "[{'key': 'app/01'}]\n")
+        python = "from net_mesh.blocking import Cluster\ntry: Cluster.connect().sql('SELECT $1', 2**64)\nexcept Exception as error: print(error)"
+        self.assertIn("Pass it as text", self.it.run(PROGRAMS.parent / "sdk-python/venv/bin/python", "-c", python))
         (self.it.home / "node_modules").symlink_to(PROGRAMS.parent / "sdk-typescript/node_modules")
         script = f"""import {{ Cluster }} from '@net-mesh/sdk';
             const c = await Cluster.connect(); console.log((await c.sql({query}, ['app/01'])).rows); await c.close();"""

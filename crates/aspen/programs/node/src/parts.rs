@@ -42,7 +42,7 @@ use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService}
 use crate::{certificates, joining, maintenance};
 pub(crate) use member::ensure_readable;
 use member::{NodeDisk, form, open_folder, say_what_it_is_in, start_node};
-use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
+use network::{announce, bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
@@ -101,10 +101,7 @@ impl Parts {
         let port_file = settings.data_dir.join("gateway-port");
         let ports = settings.maps_port.then(|| PortMap::keep(&mesh, port_file));
         let machine = machine::watch(&settings.machine, &folder, &mesh);
-        let located = machine::locate(&settings.location, &mesh);
-        located.map_err(|error| crate::settings::value("--zone", error))?;
-        let announced = settings.tokens.announce(&mesh);
-        announced.map_err(|error| crate::settings::value("--require-token-auth", error))?;
+        announce(&mesh, &settings)?;
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let backup =

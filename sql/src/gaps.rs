@@ -2,7 +2,10 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{
+    DataType as ArrowType, Decimal128Type, Decimal256Type, TimeUnit,
+};
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -14,7 +17,7 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
+    BinaryOperator, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
     SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value, ValueWithSpan,
     VisitMut, VisitorMut,
 };
@@ -53,15 +56,14 @@ impl VisitorMut for Adapter {
     }
 
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
-        // DataFusion would round it to a float.
-        if let Some(digits) = number_in(expression).filter(|number| is_large_integer(number)) {
-            let width = digits.trim_start_matches('-').len() as u64;
-            let data_type = DataType::Numeric(ExactNumberInfo::PrecisionAndScale(width, 0));
-            let expr = Box::new(Expr::value(Value::SingleQuotedString(digits)));
-            *expression =
-                Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+        if let Expr::Cast { data_type, expr, .. } = expression {
+            cast_from_text(expr, data_type);
         }
-        Continue(())
+        match number_in(expression).is_some_and(|number| is_large_integer(&number)) {
+            // DataFusion would round it to a float.
+            true => Break("an integer beyond 64 bits without a type. Add ::numeric(38) or ::float"),
+            false => Continue(()),
+        }
     }
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
@@ -76,6 +78,12 @@ impl VisitorMut for Adapter {
                 return Break(
                     "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
                 );
+            }
+            Expr::BinaryOp {
+                op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,
+                ..
+            } => {
+                return Break("#> and #>>. Write the path as value->'a'->>'b'");
             }
             Expr::AtTimeZone { timestamp, time_zone } => {
                 let call = format!(
@@ -106,7 +114,7 @@ fn number_in(expression: &Expr) -> Option<String> {
         Expr::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, Expr::Value(_)) => {
             Some(format!("-{}", number_in(expr)?))
         }
-        Expr::Nested(inner) => number_in(inner),
+        Expr::Nested(expr) | Expr::UnaryOp { op: UnaryOperator::Plus, expr } => number_in(expr),
         _ => None,
     }
 }
@@ -117,18 +125,17 @@ fn is_large_integer(number: &str) -> bool {
         && number.parse::<u64>().is_err()
 }
 
-/// Lets a cast read a number from its text. Otherwise the number would be rounded to a float first, and a field
-/// that does not fit would be `NULL`.
-fn cast_from_text(value: &mut Expr, is_decimal: bool) {
+/// Lets a cast read a number from its text, where DataFusion would round it to a float first.
+fn cast_from_text(value: &mut Expr, to: &DataType) {
+    let is_decimal = matches!(to, DataType::Numeric(_) | DataType::Decimal(_));
+    let is_inexact = |it: &String| is_large_integer(it) || is_decimal && !it.contains(['e', 'E']);
     match value {
-        Expr::Nested(inner) => cast_from_text(inner, is_decimal),
-        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } => *op = BinaryOperator::LongArrow,
-        Expr::BinaryOp { op: op @ BinaryOperator::HashArrow, .. } => {
-            *op = BinaryOperator::HashLongArrow;
+        Expr::Nested(inner) => cast_from_text(inner, to),
+        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } if is_decimal => {
+            *op = BinaryOperator::LongArrow;
         }
         _ => {
-            if let Some(text) = number_in(value).filter(|it| is_decimal && !it.contains(['e', 'E']))
-            {
+            if let Some(text) = number_in(value).filter(is_inexact) {
                 *value = Expr::value(Value::SingleQuotedString(text));
             }
         }
@@ -137,15 +144,6 @@ fn cast_from_text(value: &mut Expr, is_decimal: bool) {
 
 fn adapt_cast(value: &mut Expr, to: &mut DataType) {
     match (&*to, value) {
-        (DataType::Numeric(_) | DataType::Decimal(_), value) => cast_from_text(value, true),
-        (
-            DataType::Int(_)
-            | DataType::Integer(_)
-            | DataType::Int4(_)
-            | DataType::Int8(_)
-            | DataType::BigInt(_),
-            value,
-        ) => cast_from_text(value, false),
         // DataFusion's has only 32 bits.
         (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
         (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
@@ -189,6 +187,26 @@ fn name_calls(items: &mut [SelectItem]) {
                 alias: Ident::with_quote('"', name),
             };
         }
+    }
+}
+
+/// Fails if a result has more digits than its type. Arrow would print it without its last digits.
+pub(crate) fn check_decimals(batch: &RecordBatch) -> Result<()> {
+    let overflows = |column: &ArrayRef| match *column.data_type() {
+        ArrowType::Decimal128(digits, _) => {
+            column.as_primitive::<Decimal128Type>().validate_decimal_precision(digits).is_err()
+        }
+        ArrowType::Decimal256(digits, _) => {
+            column.as_primitive::<Decimal256Type>().validate_decimal_precision(digits).is_err()
+        }
+        _ => false,
+    };
+    match batch.columns().iter().any(overflows) {
+        true => fail(
+            ErrorKind::Invalid,
+            "a numeric has overflowed. Cast its inputs to numeric(76) or float",
+        ),
+        false => Ok(()),
     }
 }
 

@@ -1,72 +1,89 @@
-//! Makes `->` fail for an integer beyond 64 bits. The library's `json_get` gives `NULL`, as for a missing field.
+//! Makes `->` fail for an integer beyond 64 bits. The library gives `NULL`, as for a missing field.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::Array;
+use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
 };
 use datafusion::optimizer::AnalyzerRule;
-use datafusion_functions_json::udfs::{json_as_text_udf, json_get_udf};
+use datafusion::prelude::SessionContext;
+use datafusion_functions_json::udfs::{json_as_text_udf, json_get_int_udf, json_get_udf};
 use net_sql_wire::ErrorKind;
 
 use crate::error::fail;
 
-/// Takes the place of `json_get`, after the library has joined the steps of each path.
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CheckedGet(Signature);
-
-impl CheckedGet {
-    pub(crate) fn new() -> Self {
-        Self(Signature::variadic_any(Volatility::Immutable))
-    }
+/// The functions for `->`, and for its cast to an integer.
+fn unchecked() -> [Arc<ScalarUDF>; 2] {
+    [json_get_udf(), json_get_int_udf()]
 }
 
-impl ScalarUDFImpl for CheckedGet {
+/// Plans that travel to logs name their functions, so the checked ones keep their names.
+pub(crate) fn register(context: &SessionContext) {
+    unchecked().into_iter().for_each(|function| context.register_udf(Checked(function).into()));
+    context.add_analyzer_rule(Arc::new(AddChecks));
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Checked(Arc<ScalarUDF>);
+
+impl ScalarUDFImpl for Checked {
     fn name(&self) -> &str {
-        "json_get"
+        self.0.name()
     }
 
     fn signature(&self) -> &Signature {
-        &self.0
+        self.0.signature()
     }
 
     fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        json_get_udf().return_type(arguments)
+        self.0.return_type(arguments)
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (values, rows) = (json_get_udf().invoke_with_args(call.clone())?, call.number_rows);
-        let nulls = values.to_array(rows)?.logical_null_count();
-        if nulls > 0 {
-            let types: Vec<_> = call.args.iter().map(ColumnarValue::data_type).collect();
-            let return_field = Field::new("", json_as_text_udf().return_type(&types)?, true).into();
-            let texts =
-                json_as_text_udf().invoke_with_args(ScalarFunctionArgs { return_field, ..call })?;
-            if texts.to_array(rows)?.logical_null_count() < nulls {
-                let text = "-> cannot read an integer that is too large for bigint. Use ->>";
-                return fail(ErrorKind::Invalid, text);
-            }
+        let (values, rows) = (self.0.invoke_with_args(call.clone())?, call.number_rows);
+        let Some(nulls) = values.to_array(rows)?.logical_nulls().filter(|it| it.null_count() > 0)
+        else {
+            return Ok(values);
+        };
+        let types: Vec<_> = call.args.iter().map(ColumnarValue::data_type).collect();
+        let return_field = Field::new("", json_as_text_udf().return_type(&types)?, true).into();
+        let texts =
+            json_as_text_udf().invoke_with_args(ScalarFunctionArgs { return_field, ..call })?;
+        let texts = cast(&texts.to_array(rows)?, &DataType::Utf8)?;
+        let is_integer = |text: &str| {
+            let digits = text.strip_prefix('-').unwrap_or(text);
+            !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        let mut both = nulls.iter().zip(texts.as_string::<i32>());
+        match both.any(|(has_value, text)| !has_value && text.is_some_and(is_integer)) {
+            true => fail(
+                ErrorKind::Invalid,
+                "-> cannot read an integer that is too large for bigint. Use ->>",
+            ),
+            false => Ok(values),
         }
-        Ok(values)
     }
 }
 
-impl AnalyzerRule for CheckedGet {
+/// Runs after the library has joined the steps of each path.
+#[derive(Debug)]
+struct AddChecks;
+
+impl AnalyzerRule for AddChecks {
     fn name(&self) -> &str {
-        "checked_json_get"
+        "check_json_integers"
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let checked = Arc::new(ScalarUDF::from(Self::new()));
         let replace = |expression| match expression {
-            Expr::ScalarFunction(call) if call.func == json_get_udf() => {
-                Ok(Transformed::yes(checked.call(call.args)))
+            Expr::ScalarFunction(call) if unchecked().contains(&call.func) => {
+                Ok(Transformed::yes(ScalarUDF::from(Checked(call.func)).call(call.args)))
             }
             other => Ok(Transformed::no(other)),
         };

@@ -23,14 +23,13 @@ use tokio::sync::Mutex;
 
 use crate::error::fail;
 use crate::fragment::SplitAtLogs;
-use crate::json::CheckedGet;
 use crate::link::Link;
 use crate::logs::LogFunction;
 use crate::settings::{Options, Settings};
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{dialect, functions, gaps};
+use crate::{dialect, functions, gaps, json};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -53,8 +52,7 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
     let mut context = SessionContext::new_with_config_rt(config, runtime);
     datafusion_functions_json::register_all(&mut context)?;
-    context.register_udf(CheckedGet::new().into());
-    context.add_analyzer_rule(Arc::new(CheckedGet::new()));
+    json::register(&context);
     Ok(context)
 }
 
@@ -134,6 +132,7 @@ impl Session {
         let start = (statement.clone(), execute_stream(plan, self.task.clone())?);
         let batches = try_unfold(start, async |(statement, mut batches)| {
             let batch = statement.guard(batches.try_next()).await?;
+            batch.iter().try_for_each(gaps::check_decimals)?;
             Ok(batch.map(|batch| (batch, (statement, batches))))
         });
         Ok((statement, batches.boxed()))

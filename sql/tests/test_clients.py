@@ -59,11 +59,15 @@ class Clients(Case):
                 self.assertRaises(psycopg.NotSupportedError, own.execute, f"SELECT {rest}")
 
     def test_no_digit_of_a_large_number_is_lost(self):
-        field = """'{"a": {"b": 9223372036854775808, "c": 7, "d": null}}'::json->'a'"""
+        field = """'{"a": {"b": 9223372036854775808, "c": 7.0, "d": null}}'::json->'a'"""
         exact = [
-            "18446744073709551617 = 18446744073709551618", "-9223372036854775809 < -9223372036854775808",
-            "(123456789012345678901234567890 + 1)::text", "(-1234567890123456.78)::numeric(20, 2)::text",
+            "18446744073709551617::numeric(38) = 18446744073709551618::numeric(38)", "18446744073709551617::float",
+            "(-1234567890123456.78)::numeric(20, 2)::text", "(+1234567890123456.78)::numeric(20, 2)::text",
             f"({field}->'b')::numeric(38)::text", f"({field}->'c')::int", f"{field}->'none' IS NULL",
+        ]
+        refused = [
+            f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", f"{field}#>>'{{c}}'",
+            "18446744073709551617 = 18446744073709551618", "-9223372036854775809",
         ]
         with postgres() as peer, self.it.connect() as own:
             for value in exact:
@@ -71,8 +75,9 @@ class Clients(Case):
                     query = f"SELECT {value.replace('::json', '::jsonb')}"
                     self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
             self.assertEqual(own.execute(f"SELECT {field}->'d' IS NULL").fetchall(), [(True,)])
-            for value in [f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", "9" * 77]:
+            for value in refused:
                 self.assertRaises(psycopg.Error, own.execute, f"SELECT {value}")
+        self.assertIn("overflowed", self.it.cli("sql", f"SELECT {'9' * 38}::numeric(38) + 1", code=2))
 
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}

@@ -84,7 +84,7 @@ async fn show(visit: Visit, Extension(mesh): Extension<MeshAudit>) -> PageResult
         section { h2 { "Members" } (lists::members(&status)) }
         @if has_names { div.halves {
             section #backups { h2 { "Backups" } (backups(overview.backups.as_ref(), visit.now_ms())) }
-            section #actions { h2 { a href="/audit" { "Latest actions" } } (actions.unwrap_or_else(|error| alert(&error))) }
+            section #latest { h2 { a href="/audit" { "Latest actions" } } (actions.unwrap_or_else(|error| alert(&error))) }
         } }
         (lists::others(&status))
         p { small {

@@ -16,7 +16,7 @@ class Overview(Case):
         archive = self.cluster.folder() / "<img src=x>"
         self.cli("backup", "schedule", archive, "--cron", "0 3 * * *")
         expect(page.locator("#systems").get_by_text(HOSTILE).nth(1)).to_be_visible()
-        expect(page.locator("#actions")).to_contain_text(f"set up backups to {archive}")
+        expect(page.locator("#latest")).to_contain_text(f"set up backups to {archive}")
         expect(page.locator("#backups")).to_contain_text("Saved")
         expect(page.locator(".map .trip").nth(1)).to_contain_text("ms")
         for number in 0, 1:
@@ -44,7 +44,7 @@ class Overview(Case):
                 page.reload()
                 expect(page.locator(".verdict h2")).to_have_text("Unhealthy")
                 expect(page.locator("#backups")).to_contain_text("Cannot tell")
-                expect(page.locator("#actions")).to_contain_text("knows no leader")
+                expect(page.locator("#latest")).to_contain_text("knows no leader")
                 expect(page.locator(".chart").first.locator("title").nth(-2)).not_to_contain_text("m2")
                 self.judge(page, "unhealthy")
         expect(curve).to_have_attribute("d", re.compile("M.*M"))

@@ -12,9 +12,11 @@ permissions:
 jobs:
   packages:
     strategy:
+      # A failure on one platform keeps only its own packages from the release.
+      fail-fast: false
       matrix:
         # The oldest images: programs run with the C library of the machine that builds them, or a later one.
-        machine: [ubuntu-22.04, ubuntu-22.04-arm]
+        machine: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 180
     steps:
@@ -24,14 +26,24 @@ jobs:
           node-version: 20
       - name: The tag names the version of the source
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - name: Install tools
+      - name: Install tools for macOS
+        if: runner.os == 'macOS'
+        run: brew install coreutils gnu-tar go
+      - name: Install tools for Linux
+        if: runner.os == 'Linux'
         run: |
           sudo apt-get update
           sudo apt-get install -y debian-archive-keyring debootstrap golang-go python3-venv skopeo
+      - name: Install the newest stable Rust
+        run: rustup update stable --no-self-update
       - name: Build
         run: cargo xtask package
       - name: Install each package in an empty root, and run its first example
+        if: runner.os == 'Linux'
         run: sudo --preserve-env=PATH packaging/test
+      - name: Unpack each package, and run its first example
+        if: runner.os == 'macOS'
+        run: packaging/test-macos
       - name: Attach the packages to the release
         env:
           GH_TOKEN: ${{ github.token }}

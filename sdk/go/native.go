@@ -2,6 +2,7 @@ package netmesh
 
 /*
 #cgo LDFLAGS: -L${SRCDIR}/lib -lnet_mesh -lm -ldl -lpthread
+#cgo darwin LDFLAGS: -framework CoreFoundation -framework Security -liconv
 #include "net_mesh.h"
 */
 import "C"

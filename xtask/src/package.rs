@@ -8,16 +8,34 @@ use crate::commands;
 struct Package {
     name: &'static str,
     about: &'static str,
+    needs_linux: bool,
 }
 
 const PACKAGES: &[Package] = &[
-    Package { name: "deb", about: "Debian and Ubuntu: programs, service, man pages" },
-    Package { name: "tar", about: "other Linux distributions: the same in an archive" },
-    Package { name: "image", about: "container image for Docker, Podman and Kubernetes" },
-    Package { name: "python", about: "wheel for Python" },
-    Package { name: "npm", about: "package for Node.js" },
-    Package { name: "go", about: "module for Go with its compiled library" },
+    Package {
+        name: "deb",
+        about: "Debian and Ubuntu: programs, service, man pages",
+        needs_linux: true,
+    },
+    Package {
+        name: "tar",
+        about: "other Linux distributions and macOS: the programs in an archive",
+        needs_linux: false,
+    },
+    Package {
+        name: "image",
+        about: "container image for Docker, Podman and Kubernetes",
+        needs_linux: true,
+    },
+    Package { name: "python", about: "wheel for Python", needs_linux: false },
+    Package { name: "npm", about: "package for Node.js", needs_linux: false },
+    Package { name: "go", about: "module for Go with its compiled library", needs_linux: false },
 ];
+
+/// The packages that this system can build.
+fn packages() -> impl Iterator<Item = &'static Package> {
+    PACKAGES.iter().filter(|package| cfg!(target_os = "linux") || !package.needs_linux)
+}
 
 /// What a command line asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,7 +50,7 @@ fn usage() -> String {
         "usage: cargo xtask package [--profile PROFILE] [PACKAGE ..]\n\n\
          Builds packages into dist/: all of them, or those that you name.\n\n",
     );
-    for package in PACKAGES {
+    for package in packages() {
         text.push_str(&format!("  {:<10} {}\n", package.name, package.about));
     }
     text.push_str(
@@ -54,14 +72,14 @@ fn parse<'a>(words: &[&'a str]) -> Result<Request<'a>, String> {
             ("--profile", _) => {
                 request.profile = words.next().ok_or("--profile needs a name, such as release")?;
             }
-            (name, _) if PACKAGES.iter().any(|package| package.name == name) => {
+            (name, _) if packages().any(|package| package.name == name) => {
                 request.names.push(name);
             }
             (other, _) => return Err(format!("there is no package {other}\n\n{}", usage())),
         }
     }
     if request.names.is_empty() {
-        request.names = PACKAGES.iter().map(|package| package.name).collect();
+        request.names = packages().map(|package| package.name).collect();
     }
     Ok(request)
 }

@@ -104,7 +104,7 @@ class Scenarios(unittest.TestCase):
 
     def test_scenario_16_each_benchmark_prints_its_number(self):
         for name in "caps-filter announce-apply relay-decide reroute log-append log-append-sync fold-query".split():
-            printed = subprocess.check_output([TARGET / "release/bench", name, "--quick", "--prepared"], text=True)
+            printed = subprocess.check_output([PROGRAMS / "bench", name, "--quick", "--prepared"], text=True)
             self.assertGreater(json.loads(printed.splitlines()[-1])["ours"], 0, name)
 
     def test_scenario_16_calls_are_measured_over_1_3_and_5_hops(self):

@@ -44,9 +44,6 @@ pub enum TokenPolicy {
 }
 
 impl TokenPolicy {
-    /// The tag that a node announces in the mesh if it requires tokens.
-    pub const TAG: &str = "aspen.requires_tokens";
-
     /// The policy of a door at `host`, if this is the policy for callers on the node's machine. `None` if other
     /// machines reach the door and the node checks no tokens: a door without credentials of its own must not
     /// open then.
@@ -140,15 +137,6 @@ impl Site {
         };
         let own = aspen_auth::lineage_of(token.as_ref(), caller.origin, self.mesh.entity_id());
         Ok(own.derive(self.member.latest_wall()))
-    }
-
-    /// Whether this node or any member that the mesh lists requires tokens.
-    pub fn any_member_requires_tokens(&self) -> bool {
-        let members = self.member.member_nodes();
-        self.ports.tokens == TokenPolicy::Required
-            || self.mesh.offers().iter().any(|(node, known)| {
-                members.contains(node) && known.offer.capabilities.has_key(TokenPolicy::TAG)
-            })
     }
 
     /// Runs `work` whenever this node begins to lead, with the term in which it does, and drops the work when

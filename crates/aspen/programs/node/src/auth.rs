@@ -8,8 +8,6 @@ use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_cluster::{Authorizer, CheckTokens, TrustMesh};
 use aspen_part::{TokenPolicy, write_private};
 use net_crypto::EntityKeypair;
-use net_node::MeshNode;
-use net_node::caps::CapabilitySet;
 use net_types::EntityId;
 
 /// Life of a root token, seconds: a year.
@@ -46,14 +44,6 @@ impl TokenSettings {
             (true, false) => TokenPolicy::Optional,
             (true, true) => TokenPolicy::Required,
         }
-    }
-
-    /// Tells the mesh if tokens are required, so that a member without that setting reports it.
-    pub(crate) fn announce(&self, mesh: &MeshNode) -> Result<(), String> {
-        let tags = self.is_required.then_some(TokenPolicy::TAG).into_iter();
-        let tags = tags.fold(CapabilitySet::builder(), |tags, tag| tags.tag(tag)).build();
-        let tags = tags.map_err(|error| error.to_string())?;
-        mesh.declare("tokens", tags).map_err(|error| error.to_string())
     }
 
     /// Writes a token with which its bearer may do everything, unless the file is there already.

@@ -75,8 +75,8 @@ fn fault(system: &str, reason: HealthReason) -> Fault {
 
 /// One member without tokens opens the data of all.
 fn of_tokens(site: &Site) -> Option<Fault> {
-    let is_open = site.ports.tokens != TokenPolicy::Required && site.any_member_requires_tokens();
-    let text = "it accepts clients without a token, but other members require tokens. Restart it with \
+    let is_open = site.ports.tokens != TokenPolicy::Required && site.member.requires_tokens();
+    let text = "it accepts clients without a token, but the cluster requires tokens. Restart it with \
                 --require-token-auth";
     is_open.then(|| Fault::new(Status::Degraded, "tokens", text))
 }

@@ -164,18 +164,14 @@ impl Identity {
         write(folder, SECRET_FILE, &lines.to_string())
     }
 
-    /// Whether the node of a folder required tokens at its last start.
+    /// Whether the node of a folder has ever required tokens.
     pub(crate) fn required_tokens(folder: &Path) -> Result<bool, IdentityError> {
         has(folder, TOKENS_FILE)
     }
 
-    /// Notes a change of that. Other starts write nothing, since the disk may be full.
-    pub(crate) fn note_tokens(folder: &Path, are_required: bool) -> Result<(), IdentityError> {
-        match (Self::required_tokens(folder)?, are_required) {
-            (false, true) => write(folder, TOKENS_FILE, ""),
-            (true, false) => remove(folder, TOKENS_FILE),
-            _ => Ok(()),
-        }
+    /// Notes that the node requires tokens from now on.
+    pub(crate) fn require_tokens(folder: &Path) -> Result<(), IdentityError> {
+        write(folder, TOKENS_FILE, "")
     }
 
     /// Notes that the cluster has formed.

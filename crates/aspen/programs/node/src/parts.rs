@@ -42,7 +42,7 @@ use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService}
 use crate::{certificates, joining, maintenance};
 pub(crate) use member::ensure_readable;
 use member::{NodeDisk, form, open_folder, say_what_it_is_in, start_node};
-use network::{announce, bind, ensure_only, introduce_peers, keep_address, keep_ticket};
+use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 
 /// Time for requests under way when the node stops.
 const DRAIN: Duration = Duration::from_secs(30);
@@ -101,7 +101,8 @@ impl Parts {
         let port_file = settings.data_dir.join("gateway-port");
         let ports = settings.maps_port.then(|| PortMap::keep(&mesh, port_file));
         let machine = machine::watch(&settings.machine, &folder, &mesh);
-        announce(&mesh, &settings)?;
+        let located = machine::locate(&settings.location, &mesh);
+        located.map_err(|error| crate::settings::value("--zone", error))?;
         let own = reachable(mesh.local_addr(), route_out, known);
         let addr = PeerAddr::direct(mesh.entity_id(), own);
         let backup =
@@ -177,6 +178,7 @@ impl Parts {
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
+        work.spawn(node.clone().follow_token_rule());
         work.spawn(node.clone().follow_revocations());
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;

@@ -13,13 +13,14 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen-cli` that change them.
-const PROTECTED: [(&str, &str); 26] = [
+const PROTECTED: [(&str, &str); 27] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
     ("_sys:console/", "console"),
     ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),
+    ("_sys:token-rule/", "help"),
     ("_sys:revoked-token/", "token revoke"),
     // These decide who can be a member, and members get the seal key.
     ("_sys:mesh-secret:", "cluster rotate-secret"),

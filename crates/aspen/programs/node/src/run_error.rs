@@ -200,7 +200,7 @@ fn is_lost(error: &StartError) -> bool {
                 | LogError::Missing { .. }
                 | LogError::Outdated { .. }
         ),
-        StartError::Io(_) | StartError::Config(_) => false,
+        StartError::Io(_) | StartError::Config(_) | StartError::TokensRequired => false,
     }
 }
 

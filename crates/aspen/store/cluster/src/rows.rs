@@ -1,7 +1,7 @@
 //! The tables in which the cluster keeps notes about its members.
 
 use aspen_api::{Lineage, MemberId, record};
-use aspen_table::{AnyTable, Table};
+use aspen_table::{AnyTable, Only, Table};
 use bytes::Bytes;
 
 /// An empty row for each identity that was expunged.
@@ -14,6 +14,9 @@ pub(crate) const DIFFERS: Table<String, Bytes> = Table::raw("differing_members",
 /// The keys that sign tokens: the identities of all nodes that are or were members.
 pub(crate) const TOKEN_KEYS: Table<String, KeyOwner> =
     Table::new("token_keys", "_sys:token-key/{}");
+/// An empty row, if the cluster requires tokens.
+pub(crate) const TOKENS_REQUIRED: Table<Only, Bytes> =
+    Table::raw("tokens_required", "_sys:token-rule/required");
 
 record! {
     /// Whose key it is, and who has added it.
@@ -29,4 +32,4 @@ record! {
 
 /// The tables of the cluster itself. A node lists them with the tables of its systems.
 pub const TABLES: &[&dyn AnyTable] =
-    &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS, &aspen_table::AUDIT];
+    &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS, &TOKENS_REQUIRED, &aspen_table::AUDIT];

@@ -44,6 +44,11 @@ pub trait Member: Send + Sync + 'static {
         false
     }
 
+    /// Whether the cluster requires tokens, even if this node was not yet restarted with that setting.
+    fn requires_tokens(&self) -> bool {
+        false
+    }
+
     /// The identities of the members, this node included, as far as it knows them.
     fn member_entities(&self) -> Vec<EntityId> {
         Vec::new()

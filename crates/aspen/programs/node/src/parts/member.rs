@@ -42,12 +42,16 @@ pub(super) fn open_folder(
         FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
     // Work on the disk that has begun may outlive the node, but not the process.
     std::mem::forget(lock);
-    if !settings.tokens.is_explicit && Identity::required_tokens(folder)? {
-        let text = "this node required tokens at its last start. Pass the flag again. To open the data to all \
-                    clients, pass --require-token-auth=false";
-        return Err(crate::settings::value("--require-token-auth", text).into());
+    // The store has the cluster's rule too, but a new member gets its rights before it gets that row.
+    match (Identity::required_tokens(folder)?, settings.tokens.is_required) {
+        (false, true) => Identity::require_tokens(folder)?,
+        (true, false) => {
+            let text = "this node has required tokens before, and would open the data of its whole cluster \
+                        without them. Pass the flag again";
+            return Err(crate::settings::value("--require-token-auth", text).into());
+        }
+        _ => {}
     }
-    Identity::note_tokens(folder, settings.tokens.is_required)?;
     rebuild.map_or(Ok(()), Rebuild::begin)?;
     let joins = settings.ticket.is_some() || !settings.peers.is_empty();
     let mut identity = Identity::load(folder, settings, joins)?;
@@ -76,6 +80,8 @@ pub(super) async fn form(
     if !node.is_initialized() {
         node.init().await.map_err(RunError::Init)?;
     }
+    // Before other writes, which tell the log that this one is committed.
+    node.set_token_rule().await.map_err(RunError::Service)?;
     if let Some(rebuild) = rebuild {
         restore::adopt_rows(site, rebuild).await?;
     }

@@ -12,9 +12,8 @@ use tokio::task::JoinHandle;
 
 use crate::host;
 use crate::identity::{Identity, random};
-use crate::machine;
 use crate::run_error::RunError;
-use crate::settings::{Settings, SettingsError, value};
+use crate::settings::Settings;
 use crate::ticket_file::TicketFile;
 
 /// Time for another process with this node's identity to answer.
@@ -41,12 +40,6 @@ pub(super) fn bind(
         }
         _ => RunError::Bind(error),
     })
-}
-
-/// Tells the mesh where the node runs, and whether it requires tokens.
-pub(super) fn announce(mesh: &MeshNode, settings: &Settings) -> Result<(), SettingsError> {
-    machine::locate(&settings.location, mesh).map_err(|error| value("--zone", error))?;
-    settings.tokens.announce(mesh).map_err(|error| value("--require-token-auth", error))
 }
 
 /// Refuses to be a second process of a cluster of one. Larger clusters have members who notice it.

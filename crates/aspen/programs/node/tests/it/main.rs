@@ -74,6 +74,7 @@ mod tables;
 mod terminal;
 mod three;
 mod token_keys;
+mod token_rule;
 mod tokens;
 mod tour;
 mod transactions;

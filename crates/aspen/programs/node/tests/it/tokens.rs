@@ -320,30 +320,6 @@ fn a_guarded_cluster_grows_and_takes_its_members_tokens_everywhere() {
 }
 
 #[test]
-fn a_member_without_tokens_is_refused_or_reported() {
-    let folder = TempDir::new().unwrap();
-    let (first, cli, root) = guarded(&folder);
-    let admin = ["--token", &root];
-    let with = |args: &[&str]| cli.run(&[&admin[..], args].concat());
-    let ticket = first.folder().join("cluster-ticket.txt");
-    let mut open = start(&folder, "open", &["--ticket", ticket.to_str().unwrap()]);
-    let (advice, id) = (open.next_line(), open.field("node_id").to_owned());
-    let addr = advice.split('\'').nth(1).unwrap();
-    let refused = with(&["cluster", "add-learner", "--node-id", &id, "--addr", addr]);
-    assert!(refused.stderr.contains("Restart it with --require-token-auth"), "{}", refused.stderr);
-
-    let (second, _) = join_with(&folder, "2", &cli, &first, &["--require-token-auth"], &admin);
-    second.kill();
-    let _second = start(&folder, "2", &["--enable-token-auth", "--require-token-auth=false"]);
-    until("a report of the open member", || {
-        with(&["cluster", "health"])
-            .text()
-            .contains("accepts clients without a token")
-            .then_some(())
-    });
-}
-
-#[test]
 fn the_longest_token_can_be_taken_back_too() {
     let folder = TempDir::new().unwrap();
     let (node, cli, root) = guarded(&folder);

@@ -18,6 +18,9 @@ pub enum StartError {
     /// The settings contradict each other.
     #[error("{0}")]
     Config(String),
+    /// The node would accept clients without a token.
+    #[error("its cluster requires tokens. Start it with --require-token-auth")]
+    TokensRequired,
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),

@@ -71,6 +71,10 @@ impl Member for ClusterNode {
         })
     }
 
+    fn requires_tokens(&self) -> bool {
+        Self::requires_tokens(self)
+    }
+
     fn is_draining(&self) -> bool {
         Self::is_draining(self)
     }

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a module names only those before it, in the order `consensus`, `search`, `read`, `write`,
 //! `replica`, `members`, `upkeep`, `handle`, `member`, `report`, `revocations`, `token_keys`,
-//! `key_revocation`, `folder`, `start`.
+//! `token_rule`, `key_revocation`, `folder`, `start`.
 
 mod audit;
 mod auth;
@@ -27,6 +27,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod token_keys;
+mod token_rule;
 mod upkeep;
 mod write;
 

@@ -18,6 +18,7 @@ use super::members::Members;
 use super::read::Reader;
 use super::replica::Replica;
 use super::search::VoterProbe;
+use super::token_rule;
 use super::upkeep::{Leftovers, Upkeep};
 use super::write::Proposer;
 use crate::condition::ensure;
@@ -177,7 +178,8 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         checkpoints: AtomicU64::new(0),
         tasks: Mutex::default(),
     });
-    let (drains, revocations, issuers, credentials, audit_lines) = Default::default();
+    let (drains, revocations, issuers, has_token_rule, credentials, audit_lines) =
+        Default::default();
     Parts {
         consensus,
         condition,
@@ -189,6 +191,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         drains,
         revocations,
         issuers,
+        has_token_rule,
         credentials,
         audit_lines,
     }
@@ -219,6 +222,11 @@ impl ClusterNode {
         let reserve = folder.reserve.clone();
         let patience = has_promised(config.member_id.0, &folder).then(|| config.timing.lease());
         let (consensus, service) = build(config, raft_config, folder, transport, patience).await?;
+        if let Err(error) = token_rule::ensure_obeyed(&consensus) {
+            // It has sent nothing yet, so an unclean end loses nothing.
+            let _ = consensus.raft.shutdown().await;
+            return Err(error);
+        }
         let parts = assemble(consensus, service, reserve);
         parts.consensus.run(patience.is_none()).await?;
         let leftovers = Leftovers {

@@ -61,7 +61,7 @@ record! {
         pub era: Revision,
         /// The first mesh secret, in hexadecimal digits.
         pub secret: SecretText,
-        /// Whether any running member rejects requests without a token.
+        /// Whether the cluster requires tokens.
         pub requires_tokens: bool,
     }
 

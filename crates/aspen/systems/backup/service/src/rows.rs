@@ -93,7 +93,7 @@ pub(crate) async fn read(
         version,
         level: header.level,
         era: site.era().await?,
-        requires_tokens: site.any_member_requires_tokens(),
+        requires_tokens: site.member.requires_tokens(),
         secret: SecretText::new(HEXLOWER.encode(site.mesh.secrets().first.as_bytes())),
     })
 }

@@ -1,9 +1,8 @@
-//! Neither a restore nor a restart drops the need for tokens.
+//! No restore drops the need for tokens.
 
 use std::fs;
 
 use super::Machine;
-use crate::process::Node;
 use crate::ran::Ran;
 
 #[test]
@@ -42,15 +41,4 @@ fn a_restored_cluster_never_runs_without_its_tokens() {
     assert!(new.printed().contains("exists already"));
     let settings = fs::read_to_string(new.data().join("node.toml")).unwrap();
     assert!(!settings.contains("backup"), "{settings}");
-}
-
-#[test]
-fn a_forgotten_flag_does_not_open_a_node() {
-    let folder = tempfile::TempDir::new().unwrap();
-    let start =
-        |flags: &[&str]| Node::start(folder.path(), flags).map(drop).map_err(|(_, log)| log);
-    start(&["--require-token-auth"]).unwrap();
-    assert!(start(&[]).unwrap_err().contains("required tokens at its last start"));
-    start(&["--require-token-auth=false"]).unwrap();
-    start(&[]).unwrap();
 }

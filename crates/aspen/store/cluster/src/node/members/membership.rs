@@ -76,16 +76,23 @@ pub(super) fn ensure_fits(id: MemberId, info: &NodeInfoResult, level: Level) -> 
     })
 }
 
-/// A member that requires no tokens would show all data at its doors, and to all clients once it leads.
-pub(super) fn ensure_guarded(
+/// A member that requires no tokens would show all data at its doors. One member that requires them would close an
+/// open cluster for good.
+pub(super) fn ensure_same_token_rule(
     id: MemberId,
     info: &NodeInfoResult,
     requires_tokens: bool,
 ) -> Allowed {
-    ensure(info.requires_tokens || !requires_tokens, || {
-        conflict(format!(
-            "this cluster requires tokens, and node {id} does not. Restart it with --require-token-auth"
-        ))
+    ensure(info.requires_tokens == requires_tokens, || {
+        conflict(match requires_tokens {
+            true => format!(
+                "this cluster requires tokens, and node {id} does not. Restart it with --require-token-auth"
+            ),
+            false => format!(
+                "node {id} requires tokens, and this cluster does not. Start it on an empty folder without \
+                 --require-token-auth, or first restart the members with that flag"
+            ),
+        })
     })
 }
 

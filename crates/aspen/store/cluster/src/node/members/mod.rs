@@ -16,6 +16,7 @@ use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, Lineage, MemberId};
 use aspen_auth::{Rejection, has_ended};
 use aspen_kv::{Command, Reply, Store};
+use aspen_table::Only;
 use bytes::Bytes;
 use net_types::{EntityId, Instant, PeerAddr, lock};
 use net_wire::Class;
@@ -28,11 +29,11 @@ use super::write::next_level;
 use crate::condition::{ensure, stopped, unavailable};
 use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
 use crate::member_file::new_cluster;
-use crate::rows::{EXPUNGED, KeyOwner, LEFT, TOKEN_KEYS};
+use crate::rows::{EXPUNGED, KeyOwner, LEFT, TOKEN_KEYS, TOKENS_REQUIRED};
 use crate::types::{Member, Membership, Types};
 use membership::{
-    Learner, UnfinishedChange, conflict, ensure_fits, ensure_guarded, ensure_no_other_cluster,
-    ensure_promotable, is_near, moved, silent, taken,
+    Learner, UnfinishedChange, conflict, ensure_fits, ensure_no_other_cluster, ensure_promotable,
+    ensure_same_token_rule, is_near, moved, silent, taken,
 };
 
 pub(super) use membership::Changed;
@@ -206,7 +207,9 @@ impl Members {
         let info = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetNodeInfo {}).await;
         let info = info.and_then(Result::ok).ok_or_else(|| silent(id))?;
         ensure_fits(id, &info, self.consensus.applied.level())?;
-        ensure_guarded(id, &info, !self.consensus.config.authorizer.trusts_mesh())?;
+        let requires_tokens = !self.consensus.config.authorizer.trusts_mesh()
+            || TOKENS_REQUIRED.get(&Store(self.replica.clone()), &Only).await?.is_some();
+        ensure_same_token_rule(id, &info, requires_tokens)?;
         let state = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {}).await;
         self.consensus
             .members(|members| ensure_no_other_cluster(members, id, addr.entity_id, state))

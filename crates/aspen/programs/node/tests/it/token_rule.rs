@@ -1,0 +1,71 @@
+//! No single member opens a cluster that requires tokens.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use crate::cli::Cli;
+use crate::cluster::{join, start};
+use crate::process::{Node, ticket_path, until};
+use crate::token_keys::{GUARD, signed, with};
+use crate::tokens::guarded;
+
+const OPEN: &str = "--require-token-auth=false";
+
+/// What a node says when it does not start.
+fn refusal(folder: &TempDir, name: &str, flags: &[&str]) -> String {
+    Node::start(&folder.path().join(name), flags).map(drop).unwrap_err().1
+}
+
+/// What `add-learner` says about a new node with these flags.
+fn add(folder: &TempDir, name: &str, (member, token): (&Node, &str), flags: &[&str]) -> String {
+    let ticket = ticket_path(member.folder());
+    let mut node = start(folder, name, &[&["--ticket", ticket.to_str().unwrap()], flags].concat());
+    let (advice, id) = (node.next_line(), node.field("node_id"));
+    let addr = advice.split('\'').nth(1).unwrap();
+    with(member, token, &["cluster", "add-learner", "--node-id", &id, "--addr", addr]).stderr
+}
+
+#[test]
+fn no_member_of_a_guarded_cluster_runs_without_tokens() {
+    let folder = TempDir::new().unwrap();
+    let (first, _, root) = guarded(&folder);
+    assert!(add(&folder, "2", (&first, &root), &[]).contains("Restart it with"));
+    let removed = with(&first, &root, &["kv", "delete", "_sys:token-rule/required"]);
+    assert_eq!(removed.refusal(), (5, "FORBIDDEN".into()));
+    first.kill();
+    for flags in [&[][..], &[OPEN], &["--enable-token-auth", OPEN]] {
+        assert!(refusal(&folder, "1", flags).contains("has required tokens before"));
+    }
+    fs::remove_file(folder.path().join("1/requires_tokens")).unwrap();
+    assert!(refusal(&folder, "1", &[OPEN]).contains("its cluster requires tokens"));
+    start(&folder, "1", &[GUARD]);
+}
+
+#[test]
+fn one_guarded_member_binds_an_open_leader_and_its_backups() {
+    let folder = TempDir::new().unwrap();
+    let first = start(&folder, "1", &[]);
+    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    assert!(add(&folder, "3", (&first, &admin), &[GUARD]).contains("this cluster does not"));
+
+    join(&folder, "2", &cli, &first).0.kill();
+    let second = start(&folder, "2", &[GUARD]);
+    until("a report of the open member", || {
+        let health = cli.run(&["cluster", "health"]);
+        health.text().contains("accepts clients without a token").then_some(())
+    });
+    second.kill();
+    assert!(add(&folder, "4", (&first, &admin), &[]).contains("Restart it with"));
+    let backup = folder.path().join("backup").display().to_string();
+    cli.json(&["backup", "create", &backup]).json();
+    first.stop();
+    assert!(refusal(&folder, "1", &[]).contains("its cluster requires tokens"));
+    assert!(refusal(&folder, "new", &["--restore", &backup]).contains("required tokens"));
+
+    // Only a restore gives an open cluster again.
+    start(&folder, "new", &["--restore", &backup, OPEN]).kill();
+    let new = start(&folder, "new", &[]);
+    until("a leader", || (Cli::of(&new).run(&["kv", "set", "k", "v"]).code == 0).then_some(()));
+    join(&folder, "5", &Cli::of(&new), &new);
+}

@@ -2,10 +2,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch};
-use datafusion::arrow::datatypes::{
-    DataType as ArrowType, Decimal128Type, Decimal256Type, TimeUnit,
-};
+use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -17,7 +14,7 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
+    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
     SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value, ValueWithSpan,
     VisitMut, VisitorMut,
 };
@@ -142,11 +139,26 @@ fn cast_from_text(value: &mut Expr, to: &DataType) {
     }
 }
 
+fn is_json_field(value: &Expr) -> bool {
+    match value {
+        Expr::Nested(inner) => is_json_field(inner),
+        other => matches!(other, Expr::BinaryOp { op: BinaryOperator::Arrow, .. }),
+    }
+}
+
 fn adapt_cast(value: &mut Expr, to: &mut DataType) {
     match (&*to, value) {
         // DataFusion's has only 32 bits.
         (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
         (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
+        // `->` reads numbers only for the larger integers, and would give NULL.
+        (DataType::SmallInt(_) | DataType::Int2(_) | DataType::TinyInt(_), value)
+            if is_json_field(value) =>
+        {
+            let (expr, data_type) = (Box::new(value.clone()), DataType::BigInt(None));
+            *value =
+                Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+        }
         (DataType::Bytea, Expr::Value(literal)) => {
             if let Value::SingleQuotedString(text) = &literal.value
                 && let Some(digits) = text.strip_prefix("\\x")
@@ -187,26 +199,6 @@ fn name_calls(items: &mut [SelectItem]) {
                 alias: Ident::with_quote('"', name),
             };
         }
-    }
-}
-
-/// Fails if a result has more digits than its type. Arrow would print it without its last digits.
-pub(crate) fn check_decimals(batch: &RecordBatch) -> Result<()> {
-    let overflows = |column: &ArrayRef| match *column.data_type() {
-        ArrowType::Decimal128(digits, _) => {
-            column.as_primitive::<Decimal128Type>().validate_decimal_precision(digits).is_err()
-        }
-        ArrowType::Decimal256(digits, _) => {
-            column.as_primitive::<Decimal256Type>().validate_decimal_precision(digits).is_err()
-        }
-        _ => false,
-    };
-    match batch.columns().iter().any(overflows) {
-        true => fail(
-            ErrorKind::Invalid,
-            "a numeric has overflowed. Cast its inputs to numeric(76) or float",
-        ),
-        false => Ok(()),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Makes `->` fail for an integer beyond 64 bits. The library gives `NULL`, as for a missing field.
+//! Makes `->` fail for an integer beyond 64 bits, and its cast to an integer for a fraction. The library
+//! gives `NULL`, as for a missing field.
 
 use std::sync::Arc;
 
@@ -56,15 +57,14 @@ impl ScalarUDFImpl for Checked {
         let texts =
             json_as_text_udf().invoke_with_args(ScalarFunctionArgs { return_field, ..call })?;
         let texts = cast(&texts.to_array(rows)?, &DataType::Utf8)?;
-        let is_integer = |text: &str| {
-            let digits = text.strip_prefix('-').unwrap_or(text);
-            !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+        let is_number = |text: &str| {
+            text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok()
         };
         let mut both = nulls.iter().zip(texts.as_string::<i32>());
-        match both.any(|(has_value, text)| !has_value && text.is_some_and(is_integer)) {
+        match both.any(|(has_value, text)| !has_value && text.is_some_and(is_number)) {
             true => fail(
                 ErrorKind::Invalid,
-                "-> cannot read an integer that is too large for bigint. Use ->>",
+                "-> cannot read this number as a bigint. Use ->>, and cast to numeric or float",
             ),
             false => Ok(values),
         }

@@ -15,6 +15,7 @@ mod gaps;
 mod json;
 mod link;
 mod logs;
+mod overflow;
 mod postgres;
 mod session;
 mod settings;

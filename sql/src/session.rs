@@ -29,7 +29,7 @@ use crate::settings::{Options, Settings};
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{dialect, functions, gaps, json};
+use crate::{dialect, functions, gaps, json, overflow};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -53,6 +53,7 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     let mut context = SessionContext::new_with_config_rt(config, runtime);
     datafusion_functions_json::register_all(&mut context)?;
     json::register(&context);
+    overflow::register(&context);
     Ok(context)
 }
 
@@ -132,7 +133,6 @@ impl Session {
         let start = (statement.clone(), execute_stream(plan, self.task.clone())?);
         let batches = try_unfold(start, async |(statement, mut batches)| {
             let batch = statement.guard(batches.try_next()).await?;
-            batch.iter().try_for_each(gaps::check_decimals)?;
             Ok(batch.map(|batch| (batch, (statement, batches))))
         });
         Ok((statement, batches.boxed()))

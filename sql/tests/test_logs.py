@@ -48,6 +48,14 @@ class Logs(Case):
         for condition in [f"time >= '{last}'", "seq = 7"]:
             self.assertEqual(self.it.count_of("rows_read", f"SELECT * FROM log('heat') WHERE {condition}"), 1)
 
+    def test_replicas_compute_sums_that_do_not_wrap_around(self):
+        self.it.append("large", [2**62] * 50_000)
+        rest = "SELECT sum((value::bigint - seq * 0)::numeric(38)) FROM log('large')"
+        self.assertEqual(self.it.sql(rest), [(str(50_000 * 2**62),)])
+        self.assertLess(self.it.count_of("bytes_moved", rest), 20_000)
+        for total in ["sum(value::bigint)", "max(value::bigint * 2)"]:
+            self.assertIn("has overflowed", self.it.cli("query", f"SELECT {total} FROM log('large')", code=2))
+
     def test_another_replica_continues_and_counts_no_event_twice(self):
         (log, leader), count = self.far_log("long", 3), 60_000
         self.it.append(log, ["x" * 300] * count)

@@ -80,7 +80,8 @@ pub(super) fn declare(mut statement: Statement, declared: &[Option<Type>]) -> St
 pub(super) fn described(plan: &LogicalPlan) -> SchemaRef {
     let fields = plan.schema().fields().iter().map(|field| {
         let of = match field.data_type() {
-            DataType::Null => DataType::Utf8,
+            // The library cannot send decimals of 256 bits.
+            DataType::Null | DataType::Decimal256(..) => DataType::Utf8,
             DataType::UInt64 => DataType::Int64,
             other => other.clone(),
         };

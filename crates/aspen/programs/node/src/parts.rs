@@ -41,7 +41,9 @@ use crate::settings::{Settings, SettingsError};
 use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
 use crate::{certificates, joining, maintenance};
 pub(crate) use member::ensure_readable;
-use member::{NodeDisk, form, open_folder, say_what_it_is_in, start_node};
+use member::{
+    NodeDisk, form, needs_tokens, open_folder, remember_tokens, say_what_it_is_in, start_node,
+};
 use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 
 /// Time for requests under way when the node stops.
@@ -94,8 +96,7 @@ impl Parts {
         let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
         let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
-        let root_token = settings.tokens.write_root_token(&identity.keypair);
-        root_token.map_err(RunError::RootToken)?;
+        settings.tokens.write_root_token(&identity.keypair).map_err(RunError::RootToken)?;
         let known = Identity::known_address(&folder)?;
         let mesh = bind(known, &identity, &settings)?;
         let port_file = settings.data_dir.join("gateway-port");
@@ -178,11 +179,11 @@ impl Parts {
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
-        work.spawn(node.clone().follow_token_rule());
         work.spawn(node.clone().follow_revocations());
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
         let moving = keep_address(&folder, &node, known, own)?;
+        remember_tokens(&folder, &settings.tokens)?;
         tracing::info!(
             node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
             %http, initialized = node.is_initialized(), "serving"
@@ -236,6 +237,7 @@ impl Parts {
             biased;
             () = signals.recv() => Ok(()),
             why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
+            () = self.node.follow_token_rule() => Err(needs_tokens()),
             reason = self.node.ended() => Err(RunError::Ended(reason)),
         }
     }

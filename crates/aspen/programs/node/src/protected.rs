@@ -12,7 +12,7 @@ use aspen_api::{ApiError, ErrorCode, Key, KeySet};
 use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
-/// The start of the keys, and the commands of `aspen-cli` that change them.
+/// The start of the keys, and the commands of `aspen-cli` that change them, if any does.
 const PROTECTED: [(&str, &str); 27] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
@@ -20,7 +20,7 @@ const PROTECTED: [(&str, &str); 27] = [
     ("_sys:console/", "console"),
     ("_system:s3:key:", "s3 key"),
     ("_sys:token-key/", "token revoke-key"),
-    ("_sys:token-rule/", "help"),
+    ("_sys:token-rule/", ""),
     ("_sys:revoked-token/", "token revoke"),
     // These decide who can be a member, and members get the seal key.
     ("_sys:mesh-secret:", "cluster rotate-secret"),
@@ -42,7 +42,7 @@ const PROTECTED: [(&str, &str); 27] = [
     // Nodes sign these rows, and machines run what is signed.
     ("_sys:nix/", "nix"),
     // A forged reply would tell a client that its change has happened.
-    ("_sys:reply/", "help"),
+    ("_sys:reply/", ""),
     // These start commands on workers.
     ("_sys:job/", "job"),
     ("_sys:schedule/", "job"),
@@ -82,10 +82,12 @@ impl Interceptor for Protected {
         let steps = || transaction.then.iter().chain(&transaction.otherwise);
         let (prefix, command) =
             PROTECTED.into_iter().find(|(prefix, _)| steps().any(|step| writes(step, prefix)))?;
-        let text = format!(
-            "cannot change keys that start with {prefix}: they belong to a service of the cluster. Use \
-             \"aspen-cli {command}\""
+        let mut text = format!(
+            "cannot change keys that start with {prefix}: they belong to a service of the cluster"
         );
+        if !command.is_empty() {
+            text += &format!(". Use \"aspen-cli {command}\"");
+        }
         Some(Box::pin(core::future::ready(Err(ApiError::new(ErrorCode::Forbidden, text)))))
     }
 }

@@ -71,7 +71,15 @@ pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupE
             "the cluster of this backup required tokens, and this node would not. Restore it with \"aspen-node init \
              --restore\", or add --require-token-auth. To open the data to all clients, add --require-token-auth=false"
         }
-        Some(_) => return Ok(Some(rebuild)),
+        Some(rows) => {
+            if rows.requires_tokens && !settings.tokens.is_required {
+                tracing::warn!(
+                    "the cluster of this backup required tokens. With --require-token-auth=false, each client with \
+                     the new ticket may do everything"
+                );
+            }
+            return Ok(Some(rebuild));
+        }
     };
     Err(BackupError::Invalid(refusal.to_owned()))
 }

@@ -174,7 +174,8 @@ pub(crate) struct NodeArguments {
     /// Check access tokens. Without it, every client with the ticket may do everything.
     #[arg(long, env = "ASPEN_ENABLE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
     enable_token_auth: Option<bool>,
-    /// Reject requests without a token. Once a member has this flag, no member of its cluster starts without it.
+    /// Reject requests without a token. Once a member has this flag, no member of its cluster starts without
+    /// it.
     #[arg(long, env = "ASPEN_REQUIRE_TOKEN_AUTH", num_args = 0..=1, default_missing_value = "true")]
     require_token_auth: Option<bool>,
     /// Trust tokens signed by these ids, separated by commas [default: the keys that `aspen-cli token keys`

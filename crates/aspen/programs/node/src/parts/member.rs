@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use aspen_api::ClusterTicket;
 use aspen_cluster::disk::{Disk, FolderLock, FsDisk, MemoryDisk, Room};
-use aspen_cluster::{BackupRows, ClusterConfig, ClusterNode, MeshTransport};
+use aspen_cluster::{BackupRows, ClusterConfig, ClusterNode, MeshTransport, StartError};
 use aspen_part::{Site, TokenPolicy};
 use net_backup::Rebuild;
 use net_node::{MeshNode, PeerAddr};
 
+use crate::auth::TokenSettings;
 use crate::identity::Identity;
 use crate::machine::Machines;
 use crate::members::Guard;
 use crate::restore;
 use crate::run_error::RunError;
-use crate::settings::{Settings, StorageBackend};
+use crate::settings::{Settings, StorageBackend, value};
 use crate::ticket_file::TicketFile;
 
 /// Refuses a data folder of an older version, and changes nothing.
@@ -42,15 +43,10 @@ pub(super) fn open_folder(
         FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
     // Work on the disk that has begun may outlive the node, but not the process.
     std::mem::forget(lock);
-    // The store has the cluster's rule too, but a new member gets its rights before it gets that row.
-    match (Identity::required_tokens(folder)?, settings.tokens.is_required) {
-        (false, true) => Identity::require_tokens(folder)?,
-        (true, false) => {
-            let text = "this node has required tokens before, and would open the data of its whole cluster \
-                        without them. Pass the flag again";
-            return Err(crate::settings::value("--require-token-auth", text).into());
-        }
-        _ => {}
+    if !settings.tokens.is_required && Identity::required_tokens(folder)? {
+        let text = "this node has run with the flag before, so its data needs tokens. Pass the flag again, or \
+                    use an empty --data-dir for a node without tokens";
+        return Err(value("--require-token-auth", text).into());
     }
     rebuild.map_or(Ok(()), Rebuild::begin)?;
     let joins = settings.ticket.is_some() || !settings.peers.is_empty();
@@ -59,6 +55,23 @@ pub(super) fn open_folder(
         identity.inherit(folder, rebuild.first_secret()?)?;
     }
     Ok((disk, identity))
+}
+
+/// Notes in the data folder that the node has started with the need for tokens. The store has the cluster's rule
+/// too, but a new member gets its rights before it gets that row.
+pub(super) fn remember_tokens(folder: &Path, tokens: &TokenSettings) -> Result<(), RunError> {
+    // Later starts write nothing, since the disk may be full.
+    if tokens.is_required && !Identity::required_tokens(folder)? {
+        Identity::require_tokens(folder)?;
+    }
+    Ok(())
+}
+
+/// Why a node without the need for tokens does not run.
+pub(super) fn needs_tokens() -> RunError {
+    let text =
+        "its cluster requires tokens, and this node would open the data. Start it with the flag";
+    value("--require-token-auth", text).into()
 }
 
 /// What a node finds on disks.
@@ -127,8 +140,16 @@ pub(super) async fn start_node(
     };
     let transport = Arc::new(MeshTransport::new(mesh.clone()));
     let node = identity.member_id;
-    let started = ClusterNode::start(config, transport).await;
-    started.map_err(|source| RunError::Start { node, source })
+    let node = ClusterNode::start(config, transport).await.map_err(|source| match source {
+        StartError::TokensRequired => needs_tokens(),
+        source => RunError::Start { node, source },
+    })?;
+    // It may have been down when the others began to require tokens.
+    if node.is_outvoted().await {
+        node.shutdown().await;
+        return Err(needs_tokens());
+    }
+    Ok(node)
 }
 
 /// Says what a new or waiting node is waiting for, and what to do if that was not meant.

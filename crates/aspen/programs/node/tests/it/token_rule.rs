@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::{join, start};
-use crate::process::{Node, ticket_path, until};
+use crate::process::{Node, ticket, ticket_path, until};
 use crate::token_keys::{GUARD, signed, with};
 use crate::tokens::guarded;
 
@@ -35,7 +35,7 @@ fn no_member_of_a_guarded_cluster_runs_without_tokens() {
     assert_eq!(removed.refusal(), (5, "FORBIDDEN".into()));
     first.kill();
     for flags in [&[][..], &[OPEN], &["--enable-token-auth", OPEN]] {
-        assert!(refusal(&folder, "1", flags).contains("has required tokens before"));
+        assert!(refusal(&folder, "1", flags).contains("has run with the flag before"));
     }
     fs::remove_file(folder.path().join("1/requires_tokens")).unwrap();
     assert!(refusal(&folder, "1", &[OPEN]).contains("its cluster requires tokens"));
@@ -68,4 +68,34 @@ fn one_guarded_member_binds_an_open_leader_and_its_backups() {
     let new = start(&folder, "new", &[]);
     until("a leader", || (Cli::of(&new).run(&["kv", "set", "k", "v"]).code == 0).then_some(()));
     join(&folder, "5", &Cli::of(&new), &new);
+}
+
+#[test]
+fn open_members_end_once_a_majority_requires_tokens() {
+    let folder = TempDir::new().unwrap();
+    let first = start(&folder, "1", &["--node-id", "1"]);
+    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    let [(second, two), (third, three), (learner, _)] =
+        ["2", "3", "4"].map(|name| join(&folder, name, &cli, &first));
+    cli.json(&["cluster", "change-membership", "1", &two.to_string(), &three.to_string()]).json();
+    until("the learner to know the voters", || {
+        let nodes = Cli::of(&learner).json(&["cluster", "status"]).json()["nodes"].take();
+        let voters = nodes.as_array()?.iter().filter(|node| node["is_voter"] == true);
+        (voters.count() == 3 && ticket(learner.folder()).peers().len() >= 3).then_some(())
+    });
+    learner.stop();
+
+    first.stop();
+    // A start that fails decides nothing.
+    refusal(&folder, "1", &[GUARD, "--output-root-token", "/proc/none/root.token"]);
+    start(&folder, "1", &[]).stop();
+    let first = start(&folder, "1", &[GUARD]);
+    second.stop();
+    let _second = start(&folder, "2", &[GUARD]);
+    let (status, log) = third.wait();
+    assert!(status.code() == Some(2) && log.contains("its cluster requires tokens"), "{log}");
+    with(&first, &admin, &["kv", "set", "k", "v"]).json();
+    // It was down meanwhile. If the voters answer late, it starts, and ends when it gets the row.
+    let (_, log) = Node::start(&folder.path().join("4"), &[]).map_or_else(|end| end, Node::wait);
+    assert!(log.contains("its cluster requires tokens"), "{log}");
 }

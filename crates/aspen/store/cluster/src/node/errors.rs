@@ -19,7 +19,7 @@ pub enum StartError {
     #[error("{0}")]
     Config(String),
     /// The node would accept clients without a token.
-    #[error("its cluster requires tokens. Start it with --require-token-auth")]
+    #[error("the cluster of this node requires tokens")]
     TokensRequired,
     /// The log cannot be opened.
     #[error(transparent)]

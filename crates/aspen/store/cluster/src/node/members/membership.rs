@@ -76,8 +76,8 @@ pub(super) fn ensure_fits(id: MemberId, info: &NodeInfoResult, level: Level) -> 
     })
 }
 
-/// A member that requires no tokens would show all data at its doors. One member that requires them would close an
-/// open cluster for good.
+/// A member that requires no tokens would show all data at its doors. One member that requires them would
+/// close an open cluster for good.
 pub(super) fn ensure_same_token_rule(
     id: MemberId,
     info: &NodeInfoResult,

@@ -17,6 +17,7 @@ use net_sql_wire::{Call, ErrorKind, Output, Query};
 use serde_json::Value;
 
 use crate::error::fail;
+use crate::numeric;
 use crate::session::Session;
 use crate::settings::Options;
 
@@ -38,9 +39,10 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
     let (statement, mut batches) =
         session.run(&plan, Options { timeout, allows_partial, ..Options::default() }).await?;
     let send = |output| session.link.call(Call::Send(Ok(output)));
-    let columns = plan.schema().iter().map(|(table, field)| {
+    let schema = session.columns(&plan).await;
+    let columns = schema.iter().map(|(table, field)| {
         // Rows become objects, so two columns need two names.
-        let is_shared = plan.schema().fields_with_unqualified_name(field.name()).len() > 1;
+        let is_shared = schema.fields_with_unqualified_name(field.name()).len() > 1;
         let name = qualified_name(table.filter(|_| is_shared), field.name());
         let of =
             into_pg_type(field.data_type()).map_or("text".to_owned(), |of| of.name().to_owned());
@@ -77,6 +79,7 @@ fn bind(plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
     };
     let scalars =
         (1..).zip(given).map(|(number, value)| match (value, types.get(&format!("${number}"))) {
+            (Value::String(text), Some(Some(of))) if of.is_decimal() => numeric::parse(&text),
             (Value::String(text), Some(Some(of))) => ScalarValue::try_from_string(text, of),
             (Value::String(text), _) => Ok(text.into()),
             (Value::Null, _) => Ok(ScalarValue::Null),

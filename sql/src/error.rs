@@ -15,6 +15,10 @@ pub(crate) fn fail<T>(kind: ErrorKind, message: impl Into<String>) -> Result<T> 
     Err(wrap(kind.error(message)))
 }
 
+pub(crate) fn refuse<T>(what: &str) -> Result<T> {
+    fail(ErrorKind::Unsupported, format!("not supported: {what}"))
+}
+
 pub(crate) fn unexpected_reply<T>() -> Result<T> {
     fail(ErrorKind::Failed, "the node sent an unexpected reply")
 }

@@ -1,156 +1,124 @@
-//! Makes arithmetic fail where DataFusion would wrap around, or keep more digits than a type has.
-//!
-//! Operators become checked functions. A sum is computed in a type that no number of rows can fill, and then
-//! converted back. So the partial sums of replicas, groups and sliding windows need no checks of their own.
+//! Rewrites a plan so that it is exact or fails, where DataFusion would wrap around or drop digits.
 //!
 //! Invariant: each column keeps its name and its type, since clients have been told both.
 
-mod checked;
+mod functions;
+mod intervals;
+mod sums;
 
 use std::sync::Arc;
 
-use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, cast};
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, lit};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
-use net_sql_wire::ErrorKind;
 
-use crate::error::fail;
-use checked::{Check, narrowing};
+use functions::Check;
 
-/// Digits of an addend that leave room for 2^63 rows in 256 bits.
-const MAX_ADDEND_DIGITS: u8 = 57;
+type Rule = Arc<dyn AnalyzerRule + Send + Sync>;
+type Rewritten<T> = Result<Transformed<T>>;
 
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) {
-    use Check::{Add, Days, Digits, Multiply, Negate, Subtract};
-    for check in [Add, Subtract, Multiply, Negate, Digits, Days] {
-        context.register_udf(check.function());
-    }
-    context.add_analyzer_rule(Arc::new(AddChecks));
+    Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
 }
 
-/// Runs after operands and arguments have been given their common types.
-#[derive(Debug)]
-struct AddChecks;
+/// Our rules around those that give operands their common types.
+pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
+    let checks = |node| {
+        let node = rewrite(node, intervals::check)?;
+        intervals::ensure_unsorted(&node.data)?;
+        node.transform_data(|node| rewrite(node, check))?.transform_data(sums::widen)
+    };
+    let first: Rule = Arc::new(EachStep("mark_casts", |node| rewrite(node, mark_cast)));
+    let last: Rule = Arc::new(EachStep("add_checks", checks));
+    [&[first], rules, &[last]].concat()
+}
 
-impl AnalyzerRule for AddChecks {
+#[derive(Debug)]
+struct EachStep(&'static str, fn(LogicalPlan) -> Rewritten<LogicalPlan>);
+
+impl AnalyzerRule for EachStep {
     fn name(&self) -> &str {
-        "check_overflows"
+        self.0
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |node: LogicalPlan| {
-            let inputs = merge_schema(&node.inputs());
-            node.map_expressions(|it| it.transform_up(|it| check(it, &inputs)))?
-                .transform_data(|node| widen_sums(node, &inputs))
-        };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.transform_up_with_subqueries(self.1).data()
     }
 }
 
-fn check(expression: Expr, inputs: &DFSchema) -> Result<Transformed<Expr>> {
-    let is_integer = |operand: &Expr| operand.get_type(inputs).map(|of| of.is_integer());
-    let call = |check: Check, operands| Ok(Transformed::yes(check.function().call(operands)));
+/// Applies a rule to all expressions of a step, from the inside out.
+fn rewrite(
+    node: LogicalPlan,
+    rule: fn(Expr, &DFSchema) -> Rewritten<Expr>,
+) -> Rewritten<LogicalPlan> {
+    let (inputs, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
+    node.map_expressions(|expression| {
+        let name = names.save(&expression);
+        let new = expression.transform_up(|inner| rule(inner, &inputs))?;
+        Ok(if new.transformed { new.update_data(|it| name.restore(it)) } else { new })
+    })
+}
+
+/// The decimals that a cast keeps of a text.
+fn decimals_of(Cast { expr, field }: &Cast, inputs: &DFSchema) -> Result<Option<i8>> {
+    Ok(match *field.data_type() {
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+            expr.get_type(inputs)?.is_string().then_some(scale)
+        }
+        _ => None,
+    })
+}
+
+/// Marks the casts that the user has written. Only these may round a text.
+fn mark_cast(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     match expression {
-        Expr::Negative(value) if is_integer(&value)? => call(Check::Negate, vec![*value]),
-        Expr::BinaryExpr(both) if !both.op.is_numerical_operators() => {
-            Ok(Transformed::no(Expr::BinaryExpr(both)))
-        }
-        Expr::BinaryExpr(both) if is_integer(&both.right)? && is_integer(&both.left)? => {
-            let mut all = [Check::Add, Check::Subtract, Check::Multiply].into_iter();
-            match all.find(|check| check.operator() == Some(both.op)) {
-                Some(check) => call(check, vec![*both.left, *both.right]),
-                None => Ok(Transformed::no(Expr::BinaryExpr(both))),
-            }
-        }
-        Expr::ScalarFunction(mut extract) if extract.name() == "date_part" => {
-            check_extract(&mut extract.args, inputs)?;
-            Ok(Transformed::yes(Expr::ScalarFunction(extract)))
-        }
-        Expr::BinaryExpr(_) | Expr::ScalarFunction(_)
-            if expression.get_type(inputs)?.is_decimal() =>
-        {
-            call(Check::Digits, vec![expression])
+        Expr::Cast(mut cast) if decimals_of(&cast, inputs)?.is_some() => {
+            *cast.expr = Check::Digits.of([*cast.expr]);
+            Ok(Transformed::yes(Expr::Cast(cast)))
         }
         other => Ok(Transformed::no(other)),
     }
 }
 
-/// `extract` counts in 32 bits, and drops a part that does not fit.
-fn check_extract(arguments: &mut [Expr], inputs: &DFSchema) -> Result<()> {
-    use IntervalUnit::{Microsecond, Millisecond, Nanosecond};
-    let [unit, time] = arguments else { return Ok(()) };
-    match time.get_type(inputs)? {
-        DataType::Duration(_) => *time = Check::Days.function().call(vec![time.clone()]),
-        DataType::Interval(_) => {}
-        _ => return Ok(()),
-    }
-    let unit = unit.as_literal().and_then(|unit| unit.try_as_str()?);
-    match unit.map(|unit| unit.trim_matches(['\'', '"']).parse()) {
-        Some(Ok(Millisecond | Microsecond | Nanosecond)) => {
-            let text = "not supported: this unit of an interval. Use extract(epoch FROM ..)";
-            fail(ErrorKind::Unsupported, text)
+fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    let is_integer = |value: &Expr| value.get_type(inputs).map(|of| of.is_integer());
+    let is_decimal = |value: &Expr| value.get_type(inputs).map(|of| of.is_decimal());
+    Ok(Transformed::yes(match expression {
+        Expr::Negative(value) if is_integer(&value)? => Check::Negate.of([*value]),
+        Expr::BinaryExpr(both)
+            if let Some(check) = Check::instead_of(both.op)
+                && is_integer(&both.right)?
+                && is_integer(&both.left)? =>
+        {
+            check.of([*both.left, *both.right])
         }
-        _ => Ok(()),
-    }
-}
-
-/// Widens the addends of a step, and adds a step that gives the sums their old types.
-fn widen_sums(node: LogicalPlan, inputs: &DFSchema) -> Result<Transformed<LogicalPlan>> {
-    if !matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)) {
-        return Ok(Transformed::no(node));
-    }
-    let promised = node.schema().clone();
-    let node = node.map_expressions(|it| it.transform_up(|it| widen_call(it, inputs)))?;
-    if !node.transformed {
-        return Ok(node);
-    }
-    let node = node.data.recompute_schema()?;
-    let columns = node.schema().iter().zip(promised.fields()).map(|(column, promised)| {
-        let (table, field) = column;
-        match field.data_type() == promised.data_type() {
-            true => column.into(),
-            false => narrowing(field.data_type(), promised.data_type().clone())
-                .call(vec![column.into()])
-                .alias_qualified(table.cloned(), field.name()),
+        Expr::BinaryExpr(ref both)
+            if both.op.is_numerical_operators() && is_decimal(&expression)? =>
+        {
+            Check::Digits.of([expression])
         }
-    });
-    let narrowed = Projection::try_new(columns.collect(), Arc::new(node.clone()))?;
-    Ok(Transformed::yes(LogicalPlan::Projection(narrowed)))
-}
-
-fn widen_call(mut call: Expr, inputs: &DFSchema) -> Result<Transformed<Expr>> {
-    let (name, arguments) = match &mut call {
-        Expr::AggregateFunction(call) => (call.func.name(), &mut call.params.args),
-        Expr::WindowFunction(call) => (call.fun.name(), &mut call.params.args),
-        _ => return Ok(Transformed::no(call)),
-    };
-    let ("sum" | "avg", [addend]) = (name, &mut arguments[..]) else {
-        return Ok(Transformed::no(call));
-    };
-    let wide = DataType::Decimal128(20, 0);
-    // A cast keeps the name of its input.
-    *addend = match addend.get_type(inputs)? {
-        DataType::Int64 | DataType::UInt64 => cast(addend.clone(), wide),
-        DataType::Duration(_) => cast(cast(addend.clone(), DataType::Int64), wide),
-        DataType::Decimal32(digits, scale)
-        | DataType::Decimal64(digits, scale)
-        | DataType::Decimal128(digits, scale)
-        | DataType::Decimal256(digits, scale) => {
-            cast(addend.clone(), DataType::Decimal256(digits.min(MAX_ADDEND_DIGITS), scale))
+        Expr::ScalarFunction(ref call)
+            if call.name().starts_with("to_timestamp") || is_decimal(&expression)? =>
+        {
+            Check::Digits.of([expression])
         }
-        DataType::Interval(_) => {
-            let text = "not supported: a sum of such intervals. Sum extract(epoch FROM ..)";
-            return fail(ErrorKind::Unsupported, text);
+        // The optimiser would drop this cast from a comparison, although it rounds.
+        Expr::Cast(ref cast) if is_decimal(&cast.expr)? => Check::Digits.of([expression]),
+        Expr::Cast(mut cast)
+            if !Check::Digits.is(&cast.expr)
+                && let Some(scale) = decimals_of(&cast, inputs)? =>
+        {
+            *cast.expr = Check::Decimals.of([*cast.expr, lit(scale)]);
+            Expr::Cast(cast)
         }
-        _ => return Ok(Transformed::no(call)),
-    };
-    Ok(Transformed::yes(call))
+        other => return Ok(Transformed::no(other)),
+    }))
 }

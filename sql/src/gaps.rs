@@ -4,35 +4,38 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
 use datafusion::common::internal_err;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::functions::datetime::expr_fn::to_local_time;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr as Planned, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDFImpl,
-    Signature, Volatility,
+    ColumnarValue, Expr as Planned, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
-    SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value, ValueWithSpan,
-    VisitMut, VisitorMut,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query,
+    SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value,
+    ValueWithSpan, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use net_sql_wire::ErrorKind;
 
-use crate::error::fail;
+use crate::error::refuse;
 
-fn refuse<T>(what: &str) -> Result<T> {
-    fail(ErrorKind::Unsupported, format!("not supported: {what}"))
-}
+/// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
+const MAX_ARITHMETIC_DEPTH: usize = 200;
 
 pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
-    statement.visit(&mut Adapter).break_value().map_or(Ok(()), refuse)
+    statement.visit(&mut Adapter { depth: 0 }).break_value().map_or(Ok(()), refuse)
 }
 
-struct Adapter;
+struct Adapter {
+    /// The arithmetic operators around the current expression.
+    depth: usize,
+}
+
+fn is_arithmetic(expression: &Expr) -> bool {
+    use BinaryOperator::{Minus, Multiply, Plus};
+    matches!(expression, Expr::BinaryOp { op: Plus | Minus | Multiply, .. })
+}
 
 impl VisitorMut for Adapter {
     /// The construct that is refused, and advice.
@@ -53,6 +56,12 @@ impl VisitorMut for Adapter {
     }
 
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        self.depth += usize::from(is_arithmetic(expression));
+        if self.depth > MAX_ARITHMETIC_DEPTH {
+            return Break(
+                "arithmetic that is nested more than 200 times. Group long sums in parentheses",
+            );
+        }
         if let Expr::Cast { data_type, expr, .. } = expression {
             cast_from_text(expr, data_type);
         }
@@ -64,6 +73,7 @@ impl VisitorMut for Adapter {
     }
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        self.depth -= usize::from(is_arithmetic(expression));
         match expression {
             Expr::SimilarTo { .. } => {
                 return Break("SIMILAR TO. Use LIKE, or ~ with a regular expression");
@@ -108,8 +118,9 @@ fn number_in(expression: &Expr) -> Option<String> {
         Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
             Some(text.replace('_', ""))
         }
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, Expr::Value(_)) => {
-            Some(format!("-{}", number_in(expr)?))
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
+            let number = number_in(expr)?;
+            Some(number.strip_prefix('-').map_or_else(|| format!("-{number}"), str::to_owned))
         }
         Expr::Nested(expr) | Expr::UnaryOp { op: UnaryOperator::Plus, expr } => number_in(expr),
         _ => None,
@@ -128,6 +139,12 @@ fn cast_from_text(value: &mut Expr, to: &DataType) {
     let is_inexact = |it: &String| is_large_integer(it) || is_decimal && !it.contains(['e', 'E']);
     match value {
         Expr::Nested(inner) => cast_from_text(inner, to),
+        Expr::Array(array)
+            if let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = to
+                && array.elem.iter().all(|it| number_in(it).is_some()) =>
+        {
+            array.elem.iter_mut().for_each(|it| *it = cast(it.clone(), (**element).clone()));
+        }
         Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } if is_decimal => {
             *op = BinaryOperator::LongArrow;
         }
@@ -137,6 +154,10 @@ fn cast_from_text(value: &mut Expr, to: &DataType) {
             }
         }
     }
+}
+
+pub(crate) fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: value.into(), data_type, array: false, format: None }
 }
 
 fn is_json_field(value: &Expr) -> bool {
@@ -155,9 +176,7 @@ fn adapt_cast(value: &mut Expr, to: &mut DataType) {
         (DataType::SmallInt(_) | DataType::Int2(_) | DataType::TinyInt(_), value)
             if is_json_field(value) =>
         {
-            let (expr, data_type) = (Box::new(value.clone()), DataType::BigInt(None));
-            *value =
-                Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+            *value = cast(value.clone(), DataType::BigInt(None));
         }
         (DataType::Bytea, Expr::Value(literal)) => {
             if let Value::SingleQuotedString(text) = &literal.value
@@ -199,34 +218,6 @@ fn name_calls(items: &mut [SelectItem]) {
                 alias: Ident::with_quote('"', name),
             };
         }
-    }
-}
-
-/// Refuses `IN (SELECT ..)` in places where DataFusion would give false for NULL, and that matters.
-pub(crate) fn check_subqueries(plan: &LogicalPlan) -> Result<()> {
-    let check = |node: &LogicalPlan| {
-        let LogicalPlan::Filter(filter) = node else { return Ok(TreeNodeRecursion::Continue) };
-        let is_exact = |condition: &Planned| match condition {
-            Planned::InSubquery(test) if test.expr.any_column_refs() => true,
-            other => treats_null_as_false(other),
-        };
-        match split_conjunction(&filter.predicate).into_iter().all(is_exact) {
-            true => Ok(TreeNodeRecursion::Continue),
-            false => refuse(
-                "NOT IN (SELECT ..) of a constant, or within another expression. Use NOT EXISTS",
-            ),
-        }
-    };
-    plan.apply_with_subqueries(check).map(drop)
-}
-
-fn treats_null_as_false(condition: &Planned) -> bool {
-    match condition {
-        Planned::InSubquery(test) => !test.negated,
-        Planned::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
-            treats_null_as_false(&both.left) && treats_null_as_false(&both.right)
-        }
-        other => matches!(other.exists(|it| Ok(matches!(it, Planned::InSubquery(_)))), Ok(false)),
     }
 }
 

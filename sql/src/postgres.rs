@@ -11,6 +11,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
@@ -68,6 +69,8 @@ struct Prepared {
     parsed: ast::Statement,
     plan: Option<LogicalPlan>,
     parameters: Vec<Type>,
+    /// The columns of the plan, as the client is told.
+    columns: SchemaRef,
 }
 
 fn to_client(severity: &str, error: DataFusionError) -> PgWireError {
@@ -91,11 +94,24 @@ impl Connection {
         declared: &[Option<Type>],
     ) -> PgWireResult<Prepared> {
         if commands::is_command(&parsed) {
-            return Ok(Prepared { parsed, plan: None, parameters: Vec::new() });
+            let columns = Schema::empty().into();
+            return Ok(Prepared { parsed, plan: None, parameters: Vec::new(), columns });
         }
         let declared = &types::complete(&parsed, declared);
-        let plan =
-            self.session.plan(types::declare(parsed.clone(), declared)).await.map_err(failed)?;
+        let plan_with = async |numeric| {
+            self.session
+                .plan(types::declare(parsed.clone(), declared, numeric))
+                .await
+                .map_err(failed)
+        };
+        let plan = plan_with(None).await?;
+        let typed = match declared.contains(&Some(Type::NUMERIC)) {
+            true => {
+                &plan_with(Some(ast::DataType::Numeric(ast::ExactNumberInfo::Precision(1)))).await?
+            }
+            false => &plan,
+        };
+        let columns = types::described(&*self.session.columns(typed).await);
         let mut parameters = self
             .types
             .get_parameter_types(&(String::new(), Some((parsed.clone(), plan.clone()))))?;
@@ -103,7 +119,7 @@ impl Connection {
             *of = declared.as_ref().unwrap_or(of).clone();
         }
         parameters.iter_mut().filter(|of| **of == Type::UNKNOWN).for_each(|of| *of = Type::TEXT);
-        Ok(Prepared { parsed, plan: Some(plan), parameters })
+        Ok(Prepared { parsed, plan: Some(plan), parameters, columns })
     }
 
     async fn execute(
@@ -113,14 +129,14 @@ impl Connection {
         format: &Format,
     ) -> PgWireResult<Response> {
         let fields = Arc::new(self.get_result_schema(prepared, Some(format))?);
-        let (Some(plan), Some(described)) = (bound, &prepared.plan) else {
+        let Some(plan) = bound else {
             return commands::run(&prepared.parsed, &mut lock(&self.session.settings), fields);
         };
         let (options, notices) = (lock(&self.session.settings).options, self.notices.clone());
         let (statement, batches) = self.session.run(plan, options).await.map_err(failed)?;
-        let (columns, schema) = (fields.clone(), types::described(described));
+        let (columns, schema) = (fields.clone(), prepared.columns.clone());
         let rows = batches.map(move |batch| {
-            let batch = batch.and_then(|batch| types::as_described(&batch, &schema));
+            let batch = batch.and_then(|batch| types::as_described(&batch, &schema, &columns));
             batch.map(|batch| iter(encode_recordbatch(columns.clone(), batch))).map_err(failed)
         });
         let end = once(async move { lock(&notices).extend(statement.notices()) })

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchemaRef;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
@@ -29,7 +31,7 @@ use crate::settings::{Options, Settings};
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{dialect, functions, gaps, json, overflow};
+use crate::{dialect, exact, functions, gaps, json, subqueries};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -53,7 +55,7 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     let mut context = SessionContext::new_with_config_rt(config, runtime);
     datafusion_functions_json::register_all(&mut context)?;
     json::register(&context);
-    overflow::register(&context);
+    exact::register(&context);
     Ok(context)
 }
 
@@ -78,9 +80,11 @@ impl Session {
         let state = context.state();
         let mut rules = state.physical_optimizers().to_vec();
         rules.insert(0, Arc::new(SplitAtLogs(task.clone())));
-        let state = SessionStateBuilder::new_from_existing(state)
-            .with_physical_optimizer_rules(rules)
-            .build();
+        let mut analyzer = state.analyzer().clone();
+        analyzer.rules = exact::around(&analyzer.rules);
+        let mut builder = SessionStateBuilder::new_from_existing(state);
+        *builder.analyzer() = Some(analyzer);
+        let state = builder.with_physical_optimizer_rules(rules).build();
         Ok(Self { link: link.clone(), settings, state: state.into(), task })
     }
 
@@ -113,9 +117,23 @@ impl Session {
             .with_allow_dml(false)
             .with_allow_statements(false);
         match reads.verify_plan(&plan) {
-            Ok(()) => gaps::check_subqueries(&plan).and_then(|()| json_as_text(plan, &state)),
+            Ok(()) => subqueries::check(&plan).and_then(|()| json_as_text(plan, &state)),
             Err(_) => refuse(),
         }
+    }
+
+    /// The columns of a plan. Until it is analysed, a `UNION` claims the types of its first branch.
+    pub(crate) async fn columns(&self, plan: &LogicalPlan) -> DFSchemaRef {
+        let mut has_union = false;
+        let _ = plan.apply_with_subqueries(|node| {
+            has_union |= matches!(node, LogicalPlan::Union(_));
+            Ok(TreeNodeRecursion::Continue)
+        });
+        let state = self.state.lock().await;
+        let analyse =
+            || state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {});
+        // Parameters without values may fail here. Other errors return when the plan runs.
+        has_union.then(analyse).and_then(Result::ok).as_ref().unwrap_or(plan).schema().clone()
     }
 
     /// Starts a plan whose parameters have their values.

@@ -49,6 +49,7 @@ class Clients(Case):
         refused = [
             "'abc' SIMILAR TO 'b'", "1 EXCEPT ALL SELECT 1", "* FROM kv TABLESAMPLE bernoulli(1)", "to_char(now(), 'YYYY')",
             "sum(interval '1 hour')", "extract(milliseconds FROM now() - time) FROM kv_history",
+            "max(interval '1 hour')", "1 FROM kv a WHERE EXISTS (SELECT max(version) FROM kv b WHERE b.key = a.value)", "+".join("1" * 300),
             "1 WHERE 3 NOT IN (SELECT lease_id FROM kv)", "1 FROM kv WHERE key = 'a' OR version NOT IN (SELECT lease_id FROM kv)",
         ]
         with postgres() as peer, self.it.connect() as own:
@@ -58,58 +59,6 @@ class Clients(Case):
                     self.assertEqual(own.execute(*query).fetchall(), peer.execute(*query).fetchall())
             for rest in refused:
                 self.assertRaises(psycopg.NotSupportedError, own.execute, f"SELECT {rest}")
-
-    def test_no_digit_of_a_large_number_is_lost(self):
-        field = """'{"a": {"b": 9223372036854775808, "c": 7.0, "d": null}}'::json->'a'"""
-        exact = [
-            "18446744073709551617::numeric(38) = 18446744073709551618::numeric(38)", "18446744073709551617::float",
-            "(-1234567890123456.78)::numeric(20, 2)::text", "(+1234567890123456.78)::numeric(20, 2)::text",
-            f"({field}->'b')::numeric(38)::text", f"({field}->'c')::int", f"({field}->'c')::smallint",
-            f"{field}->'none' IS NULL",
-        ]
-        refused = [
-            f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", f"{field}#>>'{{c}}'",
-            "18446744073709551617 = 18446744073709551618", "-9223372036854775809", """('{"a": 1.5}'::json->'a')::int""",
-        ]
-        with postgres() as peer, self.it.connect() as own:
-            for value in exact:
-                with self.subTest(value):
-                    query = f"SELECT {value.replace('::json', '::jsonb')}"
-                    self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
-            self.assertEqual(own.execute(f"SELECT {field}->'d' IS NULL").fetchall(), [(True,)])
-            for value in refused:
-                self.assertRaises(psycopg.Error, own.execute, f"SELECT {value}")
-
-    def test_no_arithmetic_wraps_around(self):
-        most, nines = 2**63 - 1, f"{'9' * 38}::numeric(38)"
-        numbers = f"(VALUES (1, {most}), (2, {most}), (3, -{most}), (4, NULL)) t(n, x)"
-        large = f"(SELECT n, {nines} AS x FROM generate_series(1, 7) s(n)) t"
-        long = "(SELECT timestamp '2200-01-01 00:00:00' - timestamp '2000-01-01 00:00:00' AS x FROM generate_series(1, 3)) t"
-        units = ["epoch", "day", "hour", "minute"]
-        exact = [
-            f"sum(x) FROM {numbers}",
-            f"sum(DISTINCT x), sum(x) FILTER (WHERE n > 1), sum(-n * 2 + 1) FROM {numbers}",
-            f"n + 1, sum(n) FROM {numbers} GROUP BY ROLLUP (n + 1) HAVING sum(n) > 1 ORDER BY 1",
-            f"sum(x) OVER (ORDER BY n ROWS BETWEEN CURRENT ROW AND 2 FOLLOWING) FROM {numbers} ORDER BY n",
-            f"(SELECT sum(m + 1) FROM generate_series(1, 2) u(m) WHERE m = n) FROM {numbers} ORDER BY n",
-            f"sum(x::numeric(76))::text FROM {large}",
-            f"extract(epoch FROM avg(x))::bigint FROM {long}",
-            *(f"extract({unit} FROM timestamp '2026-03-01 10:20:30.5' - timestamp '2026-01-01 00:00:00')" for unit in units),
-        ]
-        refused = [
-            f"{most} + 1", f"-{most} - 2", f"-(-{most} - 1)", f"count(*) FROM {numbers} WHERE x * 2 < 0", "(2147483647::int + 1::int)",
-            f"({nines} + 1)::text", f"sum(x) FROM {numbers} WHERE n < 3", f"sum(x) OVER (ORDER BY n) FROM {numbers}", f"sum(x) FROM {long}",
-            *(f"{total}::text FROM {large}" for total in ["sum(x)", "(sum(x) > 0)", "(sum(x) OVER ())", "sum(DISTINCT x - n)"]),
-            f"sum(x)::text FROM {large} GROUP BY n % 2",
-        ]
-        with postgres() as peer, self.it.connect() as own:
-            for rest in exact:
-                with self.subTest(rest):
-                    self.assertEqual(own.execute(f"SELECT {rest}").fetchall(), peer.execute(f"SELECT {rest}").fetchall())
-            self.assertEqual(own.execute(f"SELECT sum(x::numeric(76)) FROM {large}").fetchall(), [(str(7 * (10**38 - 1)),)])
-        for rest in refused:
-            with self.subTest(rest):
-                self.assertIn("has overflowed", self.it.cli("sql", f"SELECT {rest}", code=2))
 
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}

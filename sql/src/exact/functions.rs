@@ -1,4 +1,4 @@
-//! The functions that fail on an overflow.
+//! The functions that take the place of inexact operations.
 
 use std::sync::Arc;
 
@@ -6,13 +6,13 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Field, FieldRef, IntervalMonthDayNano,
+    DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, IntervalUnit,
 };
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::temporal_conversions::NANOSECONDS_IN_DAY;
 use datafusion::arrow::util::display::FormatOptions;
-use datafusion::common::internal_err;
+use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
@@ -21,8 +21,9 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
-use crate::error::wrap;
+use crate::error::{fail, wrap};
 
+const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const STRICT: CastOptions = CastOptions { safe: false, format_options: FormatOptions::new() };
 
 fn overflow(of: &DataType) -> DataFusionError {
@@ -31,6 +32,7 @@ fn overflow(of: &DataType) -> DataFusionError {
         DataType::Duration(_) | DataType::Interval(_) => {
             "an interval has overflowed. Compute with extract(epoch FROM ..) of each time"
         }
+        DataType::Timestamp(..) => "a time has overflowed. Its year must lie between 1678 and 2261",
         _ if of.is_decimal() => "a numeric has overflowed. Cast its inputs to numeric(76) or float",
         _ => "an integer has overflowed. Cast its inputs to numeric(38) or float",
     };
@@ -43,25 +45,59 @@ pub(super) enum Check {
     Subtract,
     Multiply,
     Negate,
-    /// Passes a decimal on, unless it has more digits than its type. Arrow would print it without the last ones.
+    /// Passes a value on, unless it is a decimal with more digits than its type, or a time cut to its range.
     Digits,
-    /// Splits a duration into days and a rest. `extract` counts each unit of a whole duration in 32 bits.
+    /// Passes a text on, unless it has more decimals than the second operand says.
+    Decimals,
+    /// Splits a duration into days and a rest, as PostgreSQL does.
     Days,
+    /// Gives intervals of the same length the same form. A month has 30 days.
+    Length,
 }
 
 impl Check {
-    pub(super) fn operator(self) -> Option<Operator> {
+    pub(super) const ALL: [Self; 8] = {
+        use Check::{Add, Days, Decimals, Digits, Length, Multiply, Negate, Subtract};
+        [Add, Subtract, Multiply, Negate, Digits, Decimals, Days, Length]
+    };
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Add => "checked_add",
+            Self::Subtract => "checked_subtract",
+            Self::Multiply => "checked_multiply",
+            Self::Negate => "checked_negate",
+            Self::Digits => "checked_digits",
+            Self::Decimals => "checked_decimals",
+            Self::Days => "checked_days",
+            Self::Length => "checked_length",
+        }
+    }
+
+    fn operator(self) -> Option<Operator> {
         match self {
             Self::Add => Some(Operator::Plus),
             Self::Subtract => Some(Operator::Minus),
             Self::Multiply => Some(Operator::Multiply),
-            Self::Negate | Self::Digits | Self::Days => None,
+            _ => None,
         }
     }
 
+    pub(super) fn instead_of(operator: Operator) -> Option<Self> {
+        Self::ALL.into_iter().find(|check| check.operator() == Some(operator))
+    }
+
     pub(super) fn function(self) -> ScalarUDF {
-        let operands = if self.operator().is_some() { 2 } else { 1 };
+        let operands = if self.operator().is_some() || self == Self::Decimals { 2 } else { 1 };
         Checked(self, Signature::any(operands, Volatility::Immutable)).into()
+    }
+
+    pub(super) fn of(self, operands: impl Into<Vec<Expr>>) -> Expr {
+        self.function().call(operands.into())
+    }
+
+    pub(super) fn is(self, expression: &Expr) -> bool {
+        matches!(expression, Expr::ScalarFunction(call) if call.name() == self.name())
     }
 }
 
@@ -70,23 +106,16 @@ struct Checked(Check, Signature);
 
 impl ScalarUDFImpl for Checked {
     fn name(&self) -> &str {
-        match self.0 {
-            Check::Add => "checked_add",
-            Check::Subtract => "checked_subtract",
-            Check::Multiply => "checked_multiply",
-            Check::Negate => "checked_negate",
-            Check::Digits => "checked_digits",
-            Check::Days => "checked_days",
-        }
+        self.0.name()
     }
 
-    /// The name of the replaced expression, by which later steps of the plan find its column.
+    /// The name of the replaced expression. An alias cannot keep it within `ROLLUP`.
     fn schema_name(&self, operands: &[Expr]) -> Result<String> {
         let name = |operand: &Expr| operand.schema_name().to_string();
         Ok(match (self.0.operator(), operands) {
             (Some(operator), [left, right]) => format!("{} {operator} {}", name(left), name(right)),
             (None, [value]) if self.0 == Check::Negate => format!("(- {})", name(value)),
-            _ => operands.iter().map(name).collect(),
+            _ => operands.iter().take(1).map(name).collect(),
         })
     }
 
@@ -102,7 +131,7 @@ impl ScalarUDFImpl for Checked {
         let Some(first) = call.arg_fields.first() else { return internal_err!("no operand") };
         let is_nullable = call.arg_fields.iter().any(|field| field.is_nullable());
         let of = match self.0 {
-            Check::Days => DataType::Interval(IntervalUnit::MonthDayNano),
+            Check::Days | Check::Length => INTERVAL,
             _ => first.data_type().clone(),
         };
         Ok(Field::new(self.name(), of, is_nullable).into())
@@ -119,7 +148,12 @@ impl ScalarUDFImpl for Checked {
             (Check::Negate, [value]) => unary(value, |array| numeric::neg(array)),
             (Check::Digits, [value]) => unary(value, check_digits),
             (Check::Days, [value]) => unary(value, split_days),
-            _ => return internal_err!("wrong number of operands"),
+            (Check::Length, [value]) => unary(value, normalize),
+            (Check::Decimals, [text, ColumnarValue::Scalar(ScalarValue::Int8(Some(most)))]) => {
+                return check_decimals(&text.to_array(call.number_rows)?, *most)
+                    .map(|()| text.clone());
+            }
+            _ => return internal_err!("wrong operands"),
         };
         result.map_err(|_| overflow(call.return_type()))
     }
@@ -135,13 +169,53 @@ fn check_digits(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         DataType::Decimal256(digits, _) => {
             array.as_primitive::<Decimal256Type>().validate_decimal_precision(digits)?;
         }
+        // A cast from a float stops at the ends of the range.
+        DataType::Timestamp(..) => {
+            let ticks = cast_with_options(array, &DataType::Int64, &STRICT)?;
+            let mut ticks = ticks.as_primitive::<Int64Type>().iter().flatten();
+            if ticks.any(|tick| tick == i64::MIN || tick == i64::MAX) {
+                return Err(ArrowError::ArithmeticOverflow("time".into()));
+            }
+        }
         _ => {}
     }
     Ok(array.clone())
 }
 
+fn check_decimals(texts: &ArrayRef, most: i8) -> Result<()> {
+    let texts = cast_with_options(texts, &DataType::Utf8, &STRICT)?;
+    for text in texts.as_string::<i32>().iter().flatten() {
+        if let ScalarValue::Decimal128(.., scale) | ScalarValue::Decimal256(.., scale) =
+            crate::numeric::parse(text)?
+            && scale > most
+        {
+            let text = format!(
+                "'{text}' has more decimals than the numeric beside it. Cast it to a wider numeric"
+            );
+            return fail(ErrorKind::Invalid, text);
+        }
+    }
+    Ok(())
+}
+
+fn normalize(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let intervals = cast_with_options(array, &INTERVAL, &STRICT)?;
+    let normalize = |IntervalMonthDayNano { months, days, nanoseconds }| {
+        let days =
+            30 * i64::from(months) + i64::from(days) + nanoseconds.div_euclid(NANOSECONDS_IN_DAY);
+        let days = days.try_into().map_err(|_| ArrowError::ArithmeticOverflow("days".into()))?;
+        Ok::<_, ArrowError>(IntervalMonthDayNano::new(
+            0,
+            days,
+            nanoseconds.rem_euclid(NANOSECONDS_IN_DAY),
+        ))
+    };
+    let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
+    Ok(Arc::new(intervals.try_unary::<_, IntervalMonthDayNanoType, _>(normalize)?))
+}
+
 fn split_days(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let whole = cast_with_options(array, &DataType::Interval(IntervalUnit::MonthDayNano), &STRICT)?;
+    let whole = cast_with_options(array, &INTERVAL, &STRICT)?;
     let split = |IntervalMonthDayNano { nanoseconds, .. }| {
         let days = (nanoseconds / NANOSECONDS_IN_DAY) as i32;
         IntervalMonthDayNano::new(0, days, nanoseconds % NANOSECONDS_IN_DAY)

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::sql::sqlparser::ast::Statement;
 use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::arrow_pg::datatypes::df::deserialize_parameters_with_server_types;
@@ -57,7 +58,7 @@ impl QueryParser for Connection {
     ) -> PgWireResult<Vec<FieldInfo>> {
         let format = format.unwrap_or(&Format::UnifiedText);
         match (&prepared.plan, &prepared.parsed) {
-            (Some(plan), _) => arrow_schema_to_pg_fields(&types::described(plan), format, None),
+            (Some(_), _) => arrow_schema_to_pg_fields(&prepared.columns, format, None),
             (None, Statement::ShowVariable { variable }) => {
                 let name = commands::setting_name(variable);
                 Ok(vec![FieldInfo::new(name, None, None, Type::TEXT, format.format_for(0))])
@@ -110,11 +111,35 @@ impl ExtendedQueryHandler for Connection {
         PgWireError: From<C::Error>,
     {
         let prepared = &portal.statement.statement;
-        let bound = prepared.plan.clone().map(|plan| {
-            let types: Vec<_> = prepared.parameters.iter().map(Some).collect();
-            let values = deserialize_parameters_with_server_types(portal, &[], &types)?;
-            plan.replace_params_with_values(&values).map_err(failed)
-        });
+        let bound = prepared
+            .plan
+            .clone()
+            .map(|plan| plan.replace_params_with_values(&values(portal)?).map_err(failed));
         self.execute(prepared, bound.transpose()?.as_ref(), &portal.result_column_format).await
     }
+}
+
+/// The values of the parameters. The library reads all but numerics, which it would round.
+fn values(portal: &Portal<Prepared>) -> PgWireResult<ParamValues> {
+    let types = &portal.statement.statement.parameters;
+    let mut others = Portal::new_cursor(String::new(), portal.statement.clone());
+    others.parameters.clone_from(&portal.parameters);
+    others.parameter_format = portal.parameter_format.clone();
+    let mut numerics = Vec::new();
+    for (at, (bytes, of)) in others.parameters.iter_mut().zip(types).enumerate() {
+        if *of == Type::NUMERIC {
+            let format = portal.parameter_format.format_for(at);
+            let value = bytes.take().map(|bytes| types::numeric_parameter(&bytes, format));
+            numerics.push((
+                at,
+                value.unwrap_or(Ok(ScalarValue::Decimal128(None, 1, 0))).map_err(failed)?,
+            ));
+        }
+    }
+    let types: Vec<_> = types.iter().map(Some).collect();
+    let mut values = deserialize_parameters_with_server_types(&others, &[], &types)?;
+    if let ParamValues::List(values) = &mut values {
+        numerics.into_iter().for_each(|(at, value)| values[at] = value.into());
+    }
+    Ok(values)
 }

@@ -3,16 +3,23 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch, RecordBatchOptions,
+};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, Schema, SchemaRef};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, CastKind, Expr, Statement, Value, visit_expressions_mut,
+    self, ArrayElemTypeDef, Expr, Statement, Value, visit_expressions_mut,
 };
 use datafusion_postgres::pgwire::api::Type;
+use datafusion_postgres::pgwire::api::results::{FieldFormat, FieldInfo};
+use net_sql_wire::ErrorKind;
+
+use crate::error::fail;
+use crate::{gaps, numeric};
 
 /// The position of a parameter, from 0.
 fn position(expression: &Expr) -> Option<usize> {
@@ -34,6 +41,7 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
         Type::DATE => Some(ast::DataType::Date),
         Type::TIMESTAMP => Some(ast::DataType::Timestamp(Some(6), ast::TimezoneInfo::None)),
         Type::TIMESTAMPTZ => Some(ast::DataType::Timestamp(Some(6), ast::TimezoneInfo::Tz)),
+        Type::INTERVAL => Some(ast::DataType::Interval { fields: None, precision: None }),
         Type::INT2_ARRAY | Type::INT4_ARRAY | Type::INT8_ARRAY => array(&Type::INT8),
         Type::TEXT_ARRAY | Type::VARCHAR_ARRAY => array(&Type::TEXT),
         _ => None,
@@ -62,27 +70,44 @@ pub(super) fn complete(statement: &Statement, declared: &[Option<Type>]) -> Vec<
     types
 }
 
-/// Casts parameters to their declared types.
-pub(super) fn declare(mut statement: Statement, declared: &[Option<Type>]) -> Statement {
-    let type_of = |expression: &Expr| sql_type(declared.get(position(expression)?)?.as_ref()?);
+/// Casts parameters to their declared types. A numeric gets `numeric`, if that is given: each value has its own
+/// digits, so this cast only serves to describe the result.
+pub(super) fn declare(
+    mut statement: Statement,
+    declared: &[Option<Type>],
+    numeric: Option<ast::DataType>,
+) -> Statement {
+    let type_of = |expression: &Expr| match declared.get(position(expression)?)?.as_ref()? {
+        &Type::NUMERIC => numeric.clone(),
+        other => sql_type(other),
+    };
     let _ = visit_expressions_mut(&mut statement, |expression| {
         if let Some(data_type) = type_of(expression) {
-            let expr = Box::new(expression.clone());
-            *expression =
-                Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+            *expression = gaps::cast(expression.clone(), data_type);
         }
         ControlFlow::<()>::Continue(())
     });
     statement
 }
 
-/// The columns of a plan, in types that PostgreSQL would give.
-pub(super) fn described(plan: &LogicalPlan) -> SchemaRef {
-    let fields = plan.schema().fields().iter().map(|field| {
+/// The value of a parameter of the type `numeric`.
+pub(super) fn numeric_parameter(bytes: &[u8], format: FieldFormat) -> Result<ScalarValue> {
+    match format {
+        FieldFormat::Text => numeric::parse(&String::from_utf8_lossy(bytes)),
+        FieldFormat::Binary => {
+            numeric::parse(numeric::decode(bytes).as_deref().unwrap_or("a parameter"))
+        }
+    }
+}
+
+/// Columns in types that PostgreSQL would give.
+pub(super) fn described(columns: &DFSchema) -> SchemaRef {
+    let fields = columns.fields().iter().map(|field| {
         let of = match field.data_type() {
-            // The library cannot send decimals of 256 bits.
-            DataType::Null | DataType::Decimal256(..) => DataType::Utf8,
+            DataType::Null => DataType::Utf8,
             DataType::UInt64 => DataType::Int64,
+            // Clients are told no digits.
+            of if of.is_decimal() => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
             other => other.clone(),
         };
         (**field).clone().with_data_type(of).with_nullable(true)
@@ -90,15 +115,45 @@ pub(super) fn described(plan: &LogicalPlan) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-pub(super) fn as_described(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
-    let strict = CastOptions { safe: false, ..CastOptions::default() };
-    let columns = batch.columns().iter().zip(schema.fields());
-    let columns =
-        columns.map(|(array, field)| cast_with_options(array, field.data_type(), &strict));
+/// Rows that the library can send as the client expects them. Fails if that would change a value.
+pub(super) fn as_described(
+    batch: &RecordBatch,
+    schema: &Schema,
+    formats: &[FieldInfo],
+) -> Result<RecordBatch> {
+    let (mut fields, mut columns) = (Vec::new(), Vec::new());
+    for ((array, field), wire) in batch.columns().iter().zip(schema.fields()).zip(formats) {
+        let array = convert(array, field.data_type(), wire.format())?;
+        fields.push((**field).clone().with_data_type(array.data_type().clone()));
+        columns.push(array);
+    }
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(
-        schema.clone(),
-        columns.collect::<Result<_, _>>()?,
-        &options,
-    )?)
+    Ok(RecordBatch::try_new_with_options(Schema::new(fields).into(), columns, &options)?)
+}
+
+fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<ArrayRef> {
+    let strict = CastOptions { safe: false, ..CastOptions::default() };
+    let (from, cast) = (array.data_type(), |array, to| cast_with_options(array, to, &strict));
+    if to.is_decimal() && (from.is_decimal() || from.is_integer() || from.is_null()) {
+        let texts = cast(array, &DataType::Utf8)?;
+        let binary = || texts.as_string::<i32>().iter().map(|text| text.map(numeric::encode));
+        return Ok(match format {
+            FieldFormat::Text => texts,
+            FieldFormat::Binary => Arc::new(binary().collect::<BinaryArray>()),
+        });
+    }
+    if let (Some(list), DataType::List(element)) = (array.as_list_opt::<i32>(), to) {
+        let (_, offsets, values, nulls) = list.clone().into_parts();
+        let values = convert(&values, element.data_type(), format)?;
+        let element = Field::new_list_field(values.data_type().clone(), true);
+        return Ok(Arc::new(ListArray::try_new(element.into(), offsets, values, nulls)?));
+    }
+    let converted = cast(array, to)?;
+    let may_round = from != to && (from.is_numeric() || from.is_temporal()) && !to.is_string();
+    if may_round && *cast(&converted, from)? != **array {
+        let text =
+            "a result does not fit the type that the query has announced. Cast its parameters";
+        return fail(ErrorKind::Invalid, text);
+    }
+    Ok(converted)
 }

@@ -1,0 +1,99 @@
+"""Numbers and intervals are exact, or the query fails."""
+
+from datetime import timedelta
+from decimal import Decimal
+
+import psycopg
+from harness import Case, postgres
+
+
+class Numbers(Case):
+    def assert_as_postgresql(self, queries):
+        """Each query has its parameters. They and the results travel as text, and in binary."""
+        with postgres() as peer, self.it.connect() as own:
+            for rest, *values in queries:
+                expected = peer.execute(f"SELECT {rest}", values).fetchall()
+                for form in "tb":
+                    with self.subTest(rest, values=values, form=form):
+                        query = f"SELECT {rest}".replace("%s", f"%{form}")
+                        self.assertEqual(own.execute(query, values, binary=form == "b").fetchall(), expected)
+
+    def test_no_digit_of_a_large_number_is_lost(self):
+        field = """'{"a": {"b": 9223372036854775808, "c": 7.0, "d": null}}'::json->'a'"""
+        exact = [
+            "18446744073709551617::numeric(38) = 18446744073709551618::numeric(38)", "18446744073709551617::float",
+            "(-1234567890123456.78)::numeric(20, 2)::text", "(+1234567890123456.78)::numeric(20, 2)::text",
+            f"({field}->'b')::numeric(38)::text", f"({field}->'c')::int", f"({field}->'c')::smallint",
+            f"{field}->'none' IS NULL",
+        ]
+        refused = [
+            f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", f"{field}#>>'{{c}}'",
+            "18446744073709551617 = 18446744073709551618", "-9223372036854775809", """('{"a": 1.5}'::json->'a')::int""",
+        ]
+        with postgres() as peer, self.it.connect() as own:
+            for value in exact:
+                with self.subTest(value):
+                    query = f"SELECT {value.replace('::json', '::jsonb')}"
+                    self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
+            self.assertEqual(own.execute(f"SELECT {field}->'d' IS NULL").fetchall(), [(True,)])
+            for value in refused:
+                self.assertRaises(psycopg.Error, own.execute, f"SELECT {value}")
+
+    def test_no_arithmetic_wraps_around(self):
+        most, nines = 2**63 - 1, f"{'9' * 38}::numeric(38)"
+        numbers = f"(VALUES (1, {most}), (2, {most}), (3, -{most}), (4, NULL)) t(n, x)"
+        large = f"(SELECT n, {nines} AS x FROM generate_series(1, 7) s(n)) t"
+        long = "(SELECT timestamp '2200-01-01 00:00:00' - timestamp '2000-01-01 00:00:00' AS x FROM generate_series(1, 3)) t"
+        units = ["epoch", "day", "hour", "minute"]
+        exact = [
+            f"sum(x) FROM {numbers}",
+            f"sum(DISTINCT x), sum(x) FILTER (WHERE n > 1), sum(-n * 2 + 1) FROM {numbers}",
+            f"n + 1, sum(n) FROM {numbers} GROUP BY ROLLUP (n + 1) HAVING sum(n) > 1 ORDER BY 1",
+            f"sum(x) OVER (ORDER BY n ROWS BETWEEN CURRENT ROW AND 2 FOLLOWING) FROM {numbers} ORDER BY n",
+            f"(SELECT sum(m + 1) FROM generate_series(1, 2) u(m) WHERE m = n) FROM {numbers} ORDER BY n",
+            f"sum(x::numeric(76)) FROM {large}",
+            f"count(DISTINCT n), sum(n) FROM {numbers}",
+            f"count(*) FILTER (WHERE n - n = 0), array_agg(n ORDER BY -n) FROM {numbers}",
+            f"rank() OVER (ORDER BY -n) FROM {numbers} ORDER BY n",
+            f"extract(epoch FROM avg(x))::bigint FROM {long}",
+            *(f"extract({unit} FROM timestamp '2026-03-01 10:20:30.5' - timestamp '2026-01-01 00:00:00')" for unit in units),
+        ]
+        refused = [
+            f"{most} + 1", f"-{most} - 2", f"-(-{most} - 1)", f"count(*) FROM {numbers} WHERE x * 2 < 0", "(2147483647::int + 1::int)",
+            f"({nines} + 1)::text", f"sum(x) FROM {numbers} WHERE n < 3", f"sum(x) OVER (ORDER BY n) FROM {numbers}", f"sum(x) FROM {long}",
+            *(f"{total}::text FROM {large}" for total in ["sum(x)", "(sum(x) > 0)", "(sum(x) OVER ())", "sum(DISTINCT x - n)"]),
+            f"sum(x)::text FROM {large} GROUP BY n % 2", "to_timestamp(1700000000000::float)",
+        ]
+        with postgres() as peer, self.it.connect() as own:
+            for rest in exact:
+                with self.subTest(rest):
+                    self.assertEqual(own.execute(f"SELECT {rest}").fetchall(), peer.execute(f"SELECT {rest}").fetchall())
+        for rest in refused:
+            with self.subTest(rest):
+                self.assertIn("has overflowed", self.it.cli("sql", f"SELECT {rest}", code=2))
+
+    def test_the_port_keeps_all_digits(self):
+        numbers = ["0", "-0.0001", "10000", "1E+25", "1.5", "0." + "1234567" * 5, "-" + "9" * 50 + ".25"]
+        self.assert_as_postgresql([
+            *(("%s", Decimal(number)) for number in numbers),
+            ("3 * %s", Decimal("1.5")), ("coalesce(NULL::int, %s)", Decimal("1.5")), ("1.25::numeric(10, 2) * %s", Decimal("1.0555")),
+            ("1.00::numeric(10, 2) = %s", Decimal("1.001")), ("100000::numeric * 100000::numeric",), ("NULL::numeric",),
+            ("1 UNION ALL SELECT 2.5 ORDER BY 1",), ("sum(x) FROM (SELECT 1::numeric(10) UNION ALL SELECT 2.55::numeric(10, 2)) t(x)",),
+            ("date '2020-01-01' UNION ALL SELECT timestamp '2020-01-01 10:00:00' ORDER BY 1",),
+            ("array[12345678901234567890123456789012.12, -1]::numeric(38, 2)[]",), ("(-(12345678901234567890.12))::numeric(38, 2)",),
+        ])
+
+    def test_only_a_cast_rounds(self):
+        row = "FROM (VALUES (1.26::numeric(10, 2))) t(x)"
+        self.assert_as_postgresql([(f"{test} {row}",) for test in ["x::int = 1", "x::numeric(10) > 1", "x = '1.260'", "x = '1.259'::numeric(10, 2)"]])
+        self.assertEqual(self.it.sql("SELECT 1000::numeric(10) * $1", "0.19"), [("190.00",)])
+        for test in ["x = '1.259'", "x IN ('1', '1.259')", "x > '1.259' || ''"]:
+            self.assertIn("more decimals", self.it.cli("sql", f"SELECT {test} {row}", code=2))
+
+    def test_intervals_compare_by_their_length(self):
+        days = "timestamp '2020-01-03 00:00:00' - timestamp '2020-01-01 00:00:00'"
+        self.assert_as_postgresql([
+            (f"{days} > interval '1 day'",), (f"{days} = interval '2 days'",), (f"{days} > %s", timedelta(days=1)),
+            (f"{days} - interval '4 days' BETWEEN interval '-1 month' AND interval '-47 hours'",), (f"{days} IN (interval '48 hours', interval '1 day')",),
+            ("interval '48 hours' > interval '1 day'",), (f"extract(day FROM {days} + interval '1 hour')",),
+        ])

@@ -10,7 +10,7 @@ use aspen_api::service::Services;
 use aspen_blobs::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
 use aspen_door::Tls;
-use aspen_part::{Site, TokenPolicy};
+use aspen_part::Site;
 use net_blobs::Inventory;
 use net_health::{Dataset, Fault, Holder, Listing, Names, Page, Status, Unit};
 use net_host::health::HealthOptions;
@@ -44,7 +44,7 @@ pub(crate) fn options(
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
     let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
     let (asked, named, tables) = (node.clone(), node.clone(), site.tables.clone());
-    let (tls, own) = (tls.cloned(), site.clone());
+    let tls = tls.cloned();
     let faults = move || {
         let store = asked.health().reasons.into_iter().map(|reason| fault("store", reason));
         let systems = services
@@ -53,7 +53,7 @@ pub(crate) fn options(
             .map(|reason| fault(reason.text.clone().split(':').next().unwrap_or_default(), reason));
         let now = (asked.wall().0 / 1_000) as i64;
         let certificate = tls.as_ref().and_then(|tls| of_certificates(&tls.chain(), now));
-        store.chain(systems).chain(certificate).chain(of_tokens(&own)).collect()
+        store.chain(systems).chain(certificate).chain(of_tokens(&asked)).collect()
     };
     let is_of_rows = move |name: &str| {
         name == aspen_blobs::large::NAME
@@ -73,12 +73,17 @@ fn fault(system: &str, reason: HealthReason) -> Fault {
     Fault::new(status, system, reason.text)
 }
 
-/// One member without tokens opens the data of all.
-fn of_tokens(site: &Site) -> Option<Fault> {
-    let is_open = site.ports.tokens != TokenPolicy::Required && site.member.requires_tokens();
-    let text = "it accepts clients without a token, but the cluster requires tokens. Restart it with \
-                --require-token-auth";
-    is_open.then(|| Fault::new(Status::Degraded, "tokens", text))
+/// One member without tokens opens the data of all. The leader reports it, since that member may be down.
+fn of_tokens(node: &ClusterNode) -> Option<Fault> {
+    let open: Vec<_> = node.open_members().into_iter().map(|id| node.member_name(id)).collect();
+    (node.is_leader() && !open.is_empty()).then(|| {
+        let text = format!(
+            "the data is open to clients without a token until these members have started with \
+             --require-token-auth, or are removed: {}",
+            open.join(", ")
+        );
+        Fault::new(Status::Degraded, "tokens", text)
+    })
 }
 
 fn of_certificates(chain: &[Vec<u8>], now: i64) -> Option<Fault> {

@@ -41,9 +41,7 @@ use crate::settings::{Settings, SettingsError};
 use crate::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
 use crate::{certificates, joining, maintenance};
 pub(crate) use member::ensure_readable;
-use member::{
-    NodeDisk, form, needs_tokens, open_folder, remember_tokens, say_what_it_is_in, start_node,
-};
+use member::{NodeDisk, form, open_folder, remember_tokens, say_what_it_is_in, start_node};
 use network::{bind, ensure_only, introduce_peers, keep_address, keep_ticket};
 
 /// Time for requests under way when the node stops.
@@ -117,8 +115,7 @@ impl Parts {
         let naming = tokio::spawn(machines.keep(node.clone()));
         let moved_from = known.filter(|known| *known != own);
         ensure_only(&node, &identity, moved_from, own).await?;
-        let around = [Some(doors.collector()), ports.as_ref().map(PortMap::collector)];
-        let around = around.into_iter().flatten().collect();
+        let around = ports.iter().map(PortMap::collector).chain([doors.collector()]).collect();
         let clients = Clients::default();
         let site = site(&settings, &identity, &mesh, &node, pool);
         let mut all = settings.systems.clone().part(&site).map_err(SettingsError::from)?;
@@ -170,6 +167,7 @@ impl Parts {
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
         open_doors(&mut doors, part_doors, &settings.http, own, own_services).await?;
+        remember_tokens(&folder, &settings.tokens)?;
         let mut work = JoinSet::new();
         for task in part.work {
             work.spawn_on(task, &site.pool);
@@ -179,11 +177,11 @@ impl Parts {
         work.spawn(member.clone().keep_voters(site.clone()));
         work.spawn(member.follow());
         work.spawn(node.clone().follow_token_keys());
+        work.spawn(node.clone().follow_token_rule());
         work.spawn(node.clone().follow_revocations());
         work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         let ticket = keep_ticket(&folder, settings.client_dir, &node, &mesh)?;
         let moving = keep_address(&folder, &node, known, own)?;
-        remember_tokens(&folder, &settings.tokens)?;
         tracing::info!(
             node_id = %node.member_id(), entity_id = %mesh.entity_id(), udp = %mesh.local_addr(),
             %http, initialized = node.is_initialized(), "serving"
@@ -237,7 +235,6 @@ impl Parts {
             biased;
             () = signals.recv() => Ok(()),
             why = self.node.refused() => Err(RunError::Refused { node: self.node.member_id(), why }),
-            () = self.node.follow_token_rule() => Err(needs_tokens()),
             reason = self.node.ended() => Err(RunError::Ended(reason)),
         }
     }

@@ -17,6 +17,9 @@ pub(crate) const TOKEN_KEYS: Table<String, KeyOwner> =
 /// An empty row, if the cluster requires tokens.
 pub(crate) const TOKENS_REQUIRED: Table<Only, Bytes> =
     Table::raw("tokens_required", "_sys:token-rule/required");
+/// An empty row for each identity that has been a member with the need for tokens.
+pub(crate) const GUARDED_MEMBERS: Table<String, Bytes> =
+    Table::raw("guarded_members", "_sys:token-rule/member/{}");
 
 record! {
     /// Whose key it is, and who has added it.
@@ -31,5 +34,12 @@ record! {
 }
 
 /// The tables of the cluster itself. A node lists them with the tables of its systems.
-pub const TABLES: &[&dyn AnyTable] =
-    &[&EXPUNGED, &LEFT, &DIFFERS, &TOKEN_KEYS, &TOKENS_REQUIRED, &aspen_table::AUDIT];
+pub const TABLES: &[&dyn AnyTable] = &[
+    &EXPUNGED,
+    &LEFT,
+    &DIFFERS,
+    &TOKEN_KEYS,
+    &TOKENS_REQUIRED,
+    &GUARDED_MEMBERS,
+    &aspen_table::AUDIT,
+];

@@ -57,8 +57,8 @@ pub(super) fn open_folder(
     Ok((disk, identity))
 }
 
-/// Notes in the data folder that the node has started with the need for tokens. The store has the cluster's rule
-/// too, but a new member gets its rights before it gets that row.
+/// Notes in the data folder that the node has started with the need for tokens. The store has the cluster's
+/// rule too, but a new member gets its rights before it gets that row.
 pub(super) fn remember_tokens(folder: &Path, tokens: &TokenSettings) -> Result<(), RunError> {
     // Later starts write nothing, since the disk may be full.
     if tokens.is_required && !Identity::required_tokens(folder)? {
@@ -68,7 +68,7 @@ pub(super) fn remember_tokens(folder: &Path, tokens: &TokenSettings) -> Result<(
 }
 
 /// Why a node without the need for tokens does not run.
-pub(super) fn needs_tokens() -> RunError {
+fn needs_tokens() -> RunError {
     let text =
         "its cluster requires tokens, and this node would open the data. Start it with the flag";
     value("--require-token-auth", text).into()
@@ -144,8 +144,7 @@ pub(super) async fn start_node(
         StartError::TokensRequired => needs_tokens(),
         source => RunError::Start { node, source },
     })?;
-    // It may have been down when the others began to require tokens.
-    if node.is_outvoted().await {
+    if node.has_missed_token_rule().await {
         node.shutdown().await;
         return Err(needs_tokens());
     }

@@ -78,6 +78,42 @@ fn a_voter_that_lost_its_log_does_not_vote_acknowledged_writes_away() {
 }
 
 #[test]
+fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
+    for has_leader in [true, false] {
+        let folder = TempDir::new().unwrap();
+        let [mut first, second, third] = formed(&folder);
+        let (cli, id) = (Cli::of(&first), second.field("node_id"));
+        let paths = [&first, &second, &third].map(|node| node.folder().to_owned());
+        let port = second.field("udp").rsplit(':').next().unwrap().to_owned();
+        let write =
+            || until("a write", || (cli.run(&["kv", "set", "k", "v"]).code == 0).then_some(()));
+        // After this write, the first node has surely welcomed a start of the second.
+        third.stop();
+        second.stop();
+        let second = Node::start(&paths[1], &TIMING).unwrap();
+        write();
+        second.kill();
+        let _third = has_leader.then(|| {
+            let third = Node::start(&paths[2], &TIMING).unwrap();
+            until("the first node to lead", || {
+                cli.run(&["cluster", "transfer-leader", "--to", &first.field("node_id")]);
+                let nodes = cli.json(&["cluster", "status"]).document()["nodes"].take();
+                (nodes[0]["is_leader"] == true).then_some(())
+            });
+            third
+        });
+
+        let (bare, ticket) = (folder.path().join("bare"), paths[0].join("cluster-ticket.txt"));
+        copy(&paths[1], &bare, "node_key");
+        let flags = ["--node-id", &id, "--bind-port", &port, "--ticket", ticket.to_str().unwrap()];
+        let started = Node::start(&bare, &[&TIMING[..], &flags].concat());
+        let (_, said) = started.map_or_else(|end| end, Node::wait);
+        assert!(said.contains("cluster expunge") && !said.contains("leader=Some"), "{said}");
+        assert!(!first.has_ended());
+    }
+}
+
+#[test]
 fn a_folder_that_lacks_a_part_or_has_an_older_one_is_refused() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "node", &[]);

@@ -53,7 +53,7 @@ fn one_guarded_member_binds_an_open_leader_and_its_backups() {
     let second = start(&folder, "2", &[GUARD]);
     until("a report of the open member", || {
         let health = cli.run(&["cluster", "health"]);
-        health.text().contains("accepts clients without a token").then_some(())
+        health.text().contains("open to clients without a token").then_some(())
     });
     second.kill();
     assert!(add(&folder, "4", (&first, &admin), &[]).contains("Restart it with"));
@@ -71,31 +71,28 @@ fn one_guarded_member_binds_an_open_leader_and_its_backups() {
 }
 
 #[test]
-fn open_members_end_once_a_majority_requires_tokens() {
+fn health_names_a_member_that_was_down_until_it_starts_with_tokens() {
     let folder = TempDir::new().unwrap();
-    let first = start(&folder, "1", &["--node-id", "1"]);
+    let first = start(&folder, "1", &[]);
     let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
-    let [(second, two), (third, three), (learner, _)] =
-        ["2", "3", "4"].map(|name| join(&folder, name, &cli, &first));
-    cli.json(&["cluster", "change-membership", "1", &two.to_string(), &three.to_string()]).json();
-    until("the learner to know the voters", || {
-        let nodes = Cli::of(&learner).json(&["cluster", "status"]).json()["nodes"].take();
-        let voters = nodes.as_array()?.iter().filter(|node| node["is_voter"] == true);
-        (voters.count() == 3 && ticket(learner.folder()).peers().len() >= 3).then_some(())
+    let (second, _) = join(&folder, "2", &cli, &first);
+    until("the learner's own log to list it", || {
+        let members = ticket(second.folder()).peers().len();
+        (members == 2 && cli.run(&["cluster", "health"]).code == 0).then_some(())
     });
-    learner.stop();
-
+    second.stop();
     first.stop();
+
     // A start that fails decides nothing.
     refusal(&folder, "1", &[GUARD, "--output-root-token", "/proc/none/root.token"]);
     start(&folder, "1", &[]).stop();
     let first = start(&folder, "1", &[GUARD]);
-    second.stop();
+    let is_open = || {
+        let health = Cli::of(&first).run(&["--token", &admin, "cluster", "health"]);
+        health.text().contains("open to clients without a token")
+    };
+    until("a report of the member that is down", || is_open().then_some(()));
+    assert!(refusal(&folder, "2", &[]).contains("its cluster requires tokens"));
     let _second = start(&folder, "2", &[GUARD]);
-    let (status, log) = third.wait();
-    assert!(status.code() == Some(2) && log.contains("its cluster requires tokens"), "{log}");
-    with(&first, &admin, &["kv", "set", "k", "v"]).json();
-    // It was down meanwhile. If the voters answer late, it starts, and ends when it gets the row.
-    let (_, log) = Node::start(&folder.path().join("4"), &[]).map_or_else(|end| end, Node::wait);
-    assert!(log.contains("its cluster requires tokens"), "{log}");
+    until("the end of the report", || (!is_open()).then_some(()));
 }

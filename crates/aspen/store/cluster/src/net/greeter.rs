@@ -2,9 +2,10 @@
 //! that it is there.
 //!
 //! A node that has promised something takes part only once enough others have welcomed its start: what it
-//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from. A
-//! process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a start keeps it
-//! durably, unless its disk takes no writes; it then tries again with each greeting.
+//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from.
+//! A node with an empty folder waits for the first member that calls it, since it may have lost all but its
+//! key. A process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a start
+//! keeps it durably, unless its disk takes no writes; it then tries again with each greeting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -145,14 +146,14 @@ fn needed(members: &Membership, own: u64) -> usize {
 }
 
 impl Greeter {
-    /// A greeter of the process `own`. A node that has promised nothing takes part at once.
+    /// A greeter of the process `own`. Unless it `needs_welcome`, the node takes part at once.
     pub(crate) fn new(
         own: Start,
         state: StateMachine,
         dialer: RaftDialer,
         file: Arc<MemberFile>,
         blocking: Blocking,
-        has_promised: bool,
+        needs_welcome: bool,
     ) -> Self {
         let now = dialer.peers.clock.now();
         let starts = file.inspect(|record| {
@@ -160,7 +161,7 @@ impl Greeter {
             Starts::new(&record.starts, now)
         });
         let (gate, starts) = (Gate::default(), Mutex::new(starts));
-        if !has_promised {
+        if !needs_welcome {
             gate.open();
         }
         let (rival, stranger, callers) = Default::default();

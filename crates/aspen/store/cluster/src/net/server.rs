@@ -115,7 +115,7 @@ impl RaftService {
     }
 
     /// Refuses messages of other clusters. A node without members joins the cluster of the first leader
-    /// that finds it.
+    /// or candidate that finds it, so that it can greet that one.
     async fn ensure_this_cluster(&self, frame: &RaftRequestFrame) -> Result<(), Refusal> {
         if self.peers.cluster() == frame.cluster {
             return Ok(());
@@ -127,14 +127,14 @@ impl RaftService {
         };
         match frame.request {
             _ if has_members => Err(Refusal::OtherCluster),
-            RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. } => {
+            RaftRequest::Append { .. }
+            | RaftRequest::SnapshotOffer { .. }
+            | RaftRequest::SnapshotInstall { .. }
+            | RaftRequest::Vote { .. }
+            | RaftRequest::PreVote { .. } => {
                 self.greeter.join(frame.cluster).await.map_err(|_| Refusal::Storage)
             }
-            // Refused further on: a node without members knows no sender.
-            RaftRequest::Vote { .. }
-            | RaftRequest::PreVote { .. }
-            | RaftRequest::SnapshotOffer { .. }
-            | RaftRequest::SnapshotPart { .. }
+            RaftRequest::SnapshotPart { .. }
             | RaftRequest::Greet { .. }
             | RaftRequest::Transfer { .. } => Ok(()),
         }

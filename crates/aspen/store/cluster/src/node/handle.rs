@@ -54,8 +54,6 @@ pub(super) struct Parts {
     /// Tells when a token may have been revoked.
     pub(super) revocations: watch::Sender<()>,
     pub(super) issuers: Mutex<Issuers>,
-    /// Whether the node has seen the row by which its cluster requires tokens.
-    pub(super) has_token_rule: std::sync::atomic::AtomicBool,
     /// The tables of all systems whose rows are credentials.
     pub(super) credentials: OnceLock<Vec<&'static dyn AnyTable>>,
 }

@@ -119,8 +119,9 @@ async fn build(
     let dialer =
         RaftDialer { peers: peers.clone(), store: store.clone(), spool, blocking, append_deadline };
     let start = Start { opening: log.opening(), boot: random(), addr: config.addr.clone() };
-    let greeter =
-        Greeter::new(start, state.clone(), dialer.clone(), file, blocking, patience.is_some());
+    let is_empty = store.progress().membership.nodes().next().is_none() && log.vote().is_none();
+    let needs_welcome = patience.is_some() || is_empty;
+    let greeter = Greeter::new(start, state.clone(), dialer.clone(), file, blocking, needs_welcome);
     let greeter = Arc::new(greeter);
     let raft = Raft::build(id, Arc::new(raft_config), dialer, log_store, state.clone());
     let raft = raft.await.map_err(of_start)?;
@@ -178,8 +179,7 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         checkpoints: AtomicU64::new(0),
         tasks: Mutex::default(),
     });
-    let (drains, revocations, issuers, has_token_rule, credentials, audit_lines) =
-        Default::default();
+    let (drains, revocations, issuers, credentials, audit_lines) = Default::default();
     Parts {
         consensus,
         condition,
@@ -191,7 +191,6 @@ fn assemble(consensus: Arc<Consensus>, service: RaftService, reserve: Arc<Reserv
         drains,
         revocations,
         issuers,
-        has_token_rule,
         credentials,
         audit_lines,
     }

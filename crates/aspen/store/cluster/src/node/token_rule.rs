@@ -1,44 +1,49 @@
-//! Whether the cluster requires tokens.
+//! Whether the cluster requires tokens, and which members do not obey yet.
 //!
-//! Members trust each other, so one member that checks no tokens opens the data of all. A member that requires
-//! tokens therefore writes a row. With that row in its store, no node starts without requiring them too. A
-//! node that still runs without them ends as soon as the others have a quorum without it.
+//! Members trust each other, so one member that checks no tokens opens the data of all. The first member that
+//! requires tokens writes the rule. No node that can know of the rule starts without that setting, and each
+//! member counts as open until a row says that it has started with it.
 //!
-//! Invariant: only a restore removes the row, before the new cluster has a second member.
+//! Invariant: only a restore removes the rule, before the new cluster has a second member.
 
-use std::sync::atomic::Ordering;
+use std::future::ready;
 use std::time::Duration;
 
-use aspen_api::cluster::{ClusterMember, GetNodeInfo};
-use aspen_api::kv::{Consistency, ReadKey};
-use aspen_api::{ApiError, KeyValueStore};
+use aspen_api::cluster::ClusterMember;
+use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
+use aspen_api::{ApiError, KeyValueStore, MemberId};
 use aspen_kv::ReadError;
 use aspen_table::{AnyStore, Only};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use net_types::{EntityId, lock};
 use net_wire::Class;
 
 use super::ClusterNode;
 use super::consensus::Consensus;
 use super::errors::StartError;
 use crate::condition::ensure;
-use crate::rows::TOKENS_REQUIRED;
+use crate::rows::{GUARDED_MEMBERS, TOKENS_REQUIRED};
 use crate::state::StoreError;
 
-/// Wait before a node tries again to read or write the row.
+/// Wait before a node tries again to read or write the rows.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time for a voter to say whether it requires tokens.
+/// Time for another member to say whether it has the rule.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Fails if the node's store has the row, and its settings would open the data.
+fn read_rule() -> ReadKey {
+    let key = TOKENS_REQUIRED.key(&Only).expect("shorter than a key");
+    ReadKey { consistency: Consistency::Stale, ..ReadKey::newest(key) }
+}
+
+/// Fails if the node's store has the rule, and its settings would open the data.
 pub(super) fn ensure_obeyed(Consensus { config, store, .. }: &Consensus) -> Result<(), StartError> {
-    // A restore has the row of another cluster.
+    // A restore has the rule of another cluster.
     if !config.authorizer.trusts_mesh() || config.backup.is_some() {
         return Ok(());
     }
-    let key = TOKENS_REQUIRED.key(&Only).expect("shorter than a key");
-    let row = store.view()?.view().read(&ReadKey::newest(key)).map_err(|error| match error {
+    let row = store.view()?.view().read(&read_rule()).map_err(|error| match error {
         ReadError::State(error) => error.into(),
         other => StoreError::Damaged(other.to_string()),
     })?;
@@ -48,70 +53,92 @@ pub(super) fn ensure_obeyed(Consensus { config, store, .. }: &Consensus) -> Resu
 impl ClusterNode {
     /// Whether this node requires tokens, or has learned that its cluster does.
     pub fn requires_tokens(&self) -> bool {
-        !self.trusts_mesh() || self.0.has_token_rule.load(Ordering::Relaxed)
+        !self.trusts_mesh() || lock(&self.0.members.token_rule).exists
+    }
+
+    /// If the cluster requires tokens: the members, running or not, that have never started with that setting.
+    pub fn open_members(&self) -> Vec<MemberId> {
+        let (members, rule) = (self.cluster_state().nodes, lock(&self.0.members.token_rule));
+        let is_open =
+            |it: &&ClusterMember| rule.exists && !rule.guarded.contains(&it.addr.entity_id);
+        members.iter().filter(is_open).map(|it| it.node_id).collect()
+    }
+
+    fn own_row(&self) -> Result<WriteOperation, ApiError> {
+        GUARDED_MEMBERS.set(&self.0.consensus.config.addr.entity_id.to_string(), &Bytes::new())
     }
 
     fn trusts_mesh(&self) -> bool {
         self.0.consensus.config.authorizer.trusts_mesh()
     }
 
-    /// Makes the row agree with this node's settings. For the first member of a new or restored cluster.
+    /// Makes the rows agree with this node's settings. Only the first member of a new or restored cluster may
+    /// call this without the need for tokens.
     pub async fn set_token_rule(&self) -> Result<(), ApiError> {
         let store = self.store();
-        let has_row = TOKENS_REQUIRED.get(&store, &Only).await?.is_some();
-        let change = match (has_row, self.trusts_mesh()) {
-            (false, false) => TOKENS_REQUIRED.set(&Only, &Bytes::new())?,
-            (true, true) => TOKENS_REQUIRED.delete(&Only)?,
-            _ => return Ok(()),
+        let has_rule = TOKENS_REQUIRED.get(&store, &Only).await?.is_some();
+        let changes = match (has_rule, self.trusts_mesh()) {
+            (false, false) => vec![TOKENS_REQUIRED.set(&Only, &Bytes::new())?, self.own_row()?],
+            (true, false) => vec![self.own_row()?],
+            (true, true) => vec![TOKENS_REQUIRED.delete(&Only)?],
+            (false, true) => return Ok(()),
         };
-        store.write(vec![change]).await.map(drop)
+        store.write(changes).await.map(drop)
     }
 
-    /// Whether this node requires no tokens, but a majority of the voters says that it does. The node can tell
-    /// that before it has the row.
-    pub async fn is_outvoted(&self) -> bool {
-        if !self.trusts_mesh() {
-            return false;
-        }
-        let voters: Vec<_> =
-            self.cluster_state().nodes.into_iter().filter(|it| it.is_voter).collect();
-        let (peers, majority) = (&self.0.consensus.peers, voters.len() / 2 + 1);
-        let others = voters.iter().filter(|voter| voter.node_id != self.member_id());
-        let ask = |voter: &ClusterMember| {
-            peers.ask(&voter.addr, Class::Foreground, ASK_TIMEOUT, &GetNodeInfo {})
-        };
-        let (mut answers, mut guarded) = (others.map(ask).collect::<FuturesUnordered<_>>(), 0);
-        while guarded < majority && guarded + answers.len() >= majority {
-            let info = answers.next().await.flatten().and_then(Result::ok);
-            guarded += usize::from(info.is_some_and(|info| info.requires_tokens));
-        }
-        guarded >= majority
+    /// Whether this node requires no tokens, and another member has a rule that was written while it was down.
+    pub async fn has_missed_token_rule(&self) -> bool {
+        let Consensus { store, peers, .. } = &*self.0.consensus;
+        // Consensus has not published its members yet.
+        let (members, own) = (store.progress().membership, self.member_id().0);
+        let others = members.nodes().filter(|(id, _)| **id != own && self.trusts_mesh());
+        let answers = others.map(|(_, member)| {
+            peers.transport.add_peer(&member.0);
+            peers.ask(&member.0, Class::Foreground, ASK_TIMEOUT, &read_rule())
+        });
+        // No majority ends the wait early, since the voters may have changed too.
+        let answers: FuturesUnordered<_> = answers.collect();
+        answers.any(|answer| ready(matches!(answer, Some(Ok(read)) if read.item.is_some()))).await
     }
 
-    /// Writes the row if this node requires tokens, and otherwise waits for it. Returns when the node must end.
-    pub async fn follow_token_rule(&self) {
+    /// Keeps the rule and this node's row true. Never returns.
+    pub async fn follow_token_rule(self) {
         let store = AnyStore::new(self.store());
-        let mut watch = TOKENS_REQUIRED.watch(&store).consistency(Consistency::Stale);
+        let mut rule = TOKENS_REQUIRED.watch(&store).consistency(Consistency::Stale);
+        let mut guarded = GUARDED_MEMBERS.watch(&store).consistency(Consistency::Stale);
         loop {
-            match TOKENS_REQUIRED.get_with(&store, &Only, Consistency::Stale).await {
-                Ok(Some(_)) => break,
-                Ok(None) if self.trusts_mesh() => watch.changed().await,
-                Ok(None) if self.is_initialized() && self.set_token_rule().await.is_ok() => break,
-                _ => tokio::time::sleep(PAUSE).await,
+            if let Err(error) = self.obey_token_rule(&store).await {
+                tracing::trace!(%error, "cannot follow the need for tokens yet");
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            tokio::select! {
+                () = rule.changed() => {}
+                () = guarded.changed() => {}
             }
         }
-        drop(watch);
-        if !self.trusts_mesh() {
-            return std::future::pending().await;
+    }
+
+    async fn obey_token_rule(&self, store: &AnyStore) -> Result<(), ApiError> {
+        let exists = store.read(read_rule()).await?.item.is_some();
+        let rows =
+            GUARDED_MEMBERS.scan().consistency(Consistency::Stale).all(store).await?.complete()?;
+        let (is_news, has_row) = {
+            let mut rule = lock(&self.0.members.token_rule);
+            rule.guarded.extend(rows.iter().filter_map(|row| row.key.parse::<EntityId>().ok()));
+            let has_row = rule.guarded.contains(&self.0.consensus.config.addr.entity_id);
+            (!std::mem::replace(&mut rule.exists, exists) && exists, has_row)
+        };
+        if !self.trusts_mesh() && !has_row {
+            self.ensure_initialized()?;
+            self.set_token_rule().await?;
+        } else if self.trusts_mesh() && is_news {
+            tracing::warn!(
+                "the cluster requires tokens now. Restart this node with --require-token-auth"
+            );
+            // The log learns of a commit only with its next entry, and the next start must find the rule.
+            self.0.consensus.applied.checkpoint.announce();
         }
-        self.0.has_token_rule.store(true, Ordering::Relaxed);
-        tracing::warn!(
-            "the cluster requires tokens now. Restart this node with --require-token-auth"
-        );
-        // The log learns of a commit only with its next entry, and the next start must find the row.
-        self.0.consensus.applied.checkpoint.announce();
-        while !self.is_outvoted().await {
-            tokio::time::sleep(PAUSE).await;
-        }
+        Ok(())
     }
 }

@@ -29,7 +29,7 @@ use super::write::next_level;
 use crate::condition::{ensure, stopped, unavailable};
 use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
 use crate::member_file::new_cluster;
-use crate::rows::{EXPUNGED, KeyOwner, LEFT, TOKEN_KEYS, TOKENS_REQUIRED};
+use crate::rows::{EXPUNGED, GUARDED_MEMBERS, KeyOwner, LEFT, TOKEN_KEYS, TOKENS_REQUIRED};
 use crate::types::{Member, Membership, Types};
 use membership::{
     Learner, UnfinishedChange, conflict, ensure_fits, ensure_no_other_cluster, ensure_promotable,
@@ -57,6 +57,13 @@ fn left_key(id: u64) -> Key {
     LEFT.key(&id.to_string()).expect("shorter than any limit, and ASCII")
 }
 
+/// The tables `tokens_required` and `guarded_members`, as far as the node has read or written them.
+#[derive(Default)]
+pub(super) struct TokenRule {
+    pub(super) exists: bool,
+    pub(super) guarded: BTreeSet<EntityId>,
+}
+
 /// Changes and follows the members.
 pub(super) struct Members {
     consensus: Arc<Consensus>,
@@ -68,12 +75,14 @@ pub(super) struct Members {
     level_gate: tokio::sync::RwLock<()>,
     /// Shared by nodes that join, exclusive to the revocation of a key, which must see each added node.
     pub(super) keys_gate: tokio::sync::RwLock<()>,
+    pub(super) token_rule: Mutex<TokenRule>,
 }
 
 impl Members {
     pub(super) fn new(consensus: Arc<Consensus>, replica: Replica) -> Self {
         let (voters_changed_at, level_gate) = (Mutex::new(None), tokio::sync::RwLock::new(()));
-        Self { consensus, replica, voters_changed_at, level_gate, keys_gate: Default::default() }
+        let (keys_gate, token_rule) = Default::default();
+        Self { consensus, replica, voters_changed_at, level_gate, keys_gate, token_rule }
     }
 
     pub(super) async fn init(&self) -> Changed {
@@ -212,7 +221,14 @@ impl Members {
         ensure_same_token_rule(id, &info, requires_tokens)?;
         let state = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {}).await;
         self.consensus
-            .members(|members| ensure_no_other_cluster(members, id, addr.entity_id, state))
+            .members(|members| ensure_no_other_cluster(members, id, addr.entity_id, state))?;
+        // Before it is a member, so that health never takes it for an open one.
+        if requires_tokens {
+            let row = GUARDED_MEMBERS.set(&addr.entity_id.to_string(), &Bytes::new())?;
+            Store(self.replica.clone()).write(vec![row]).await?;
+            lock(&self.token_rule).guarded.insert(addr.entity_id);
+        }
+        Ok(())
     }
 
     pub(super) async fn promote(

@@ -1,21 +1,22 @@
 //! Rewrites a plan so that it is exact or fails, where DataFusion would wrap around or drop digits.
 //!
-//! Invariant: each column keeps its name and its type, since clients have been told both.
+//! Invariant: each column keeps its name, by which later steps find it.
 
+mod casts;
 mod functions;
 mod intervals;
 mod sums;
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
+use datafusion::functions::math::expr_fn::random;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
 
@@ -33,10 +34,13 @@ pub(crate) fn register(context: &SessionContext) {
 pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
     let checks = |node| {
         let node = rewrite(node, intervals::check)?;
-        intervals::ensure_unsorted(&node.data)?;
-        node.transform_data(|node| rewrite(node, check))?.transform_data(sums::widen)
+        intervals::ensure_no_key(&node.data)?;
+        node.transform_data(|node| rewrite(node, check))?
+            .transform_data(|node| rewrite(node, casts::check))?
+            .transform_data(hide_grouping_keys)?
+            .transform_data(sums::widen)
     };
-    let first: Rule = Arc::new(EachStep("mark_casts", |node| rewrite(node, mark_cast)));
+    let first: Rule = Arc::new(EachStep("prepare_casts", |node| rewrite(node, casts::prepare)));
     let last: Rule = Arc::new(EachStep("add_checks", checks));
     [&[first], rules, &[last]].concat()
 }
@@ -60,39 +64,36 @@ fn rewrite(
     rule: fn(Expr, &DFSchema) -> Rewritten<Expr>,
 ) -> Rewritten<LogicalPlan> {
     let (inputs, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
-    node.map_expressions(|expression| {
+    let apply = |expression: Expr| {
         let name = names.save(&expression);
         let new = expression.transform_up(|inner| rule(inner, &inputs))?;
         Ok(if new.transformed { new.update_data(|it| name.restore(it)) } else { new })
+    };
+    node.map_expressions(|expression| match expression {
+        Expr::GroupingSet(_) => expression.map_children(apply),
+        other => apply(other),
     })
 }
 
-/// The decimals that a cast keeps of a text.
-fn decimals_of(Cast { expr, field }: &Cast, inputs: &DFSchema) -> Result<Option<i8>> {
-    Ok(match *field.data_type() {
-        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
-            expr.get_type(inputs)?.is_string().then_some(scale)
-        }
-        _ => None,
-    })
-}
-
-/// Marks the casts that the user has written. Only these may round a text.
-fn mark_cast(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
-    match expression {
-        Expr::Cast(mut cast) if decimals_of(&cast, inputs)?.is_some() => {
-            *cast.expr = Check::Digits.of([*cast.expr]);
-            Ok(Transformed::yes(Expr::Cast(cast)))
-        }
+/// DataFusion assumes that a key of `ROLLUP` stays constant or sorted. It forgets the `NULL` in the totals.
+fn hide_grouping_keys(node: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let names = NamePreserver::new(&node);
+    let hide = |key: Expr| {
+        let name = names.save(&key);
+        Ok(Transformed::yes(name.restore(Check::Opaque.of([key.unalias(), random()]))))
+    };
+    node.map_expressions(|expression| match expression {
+        Expr::GroupingSet(_) => expression.map_children(hide),
         other => Ok(Transformed::no(other)),
-    }
+    })
 }
 
 fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     let is_integer = |value: &Expr| value.get_type(inputs).map(|of| of.is_integer());
     let is_decimal = |value: &Expr| value.get_type(inputs).map(|of| of.is_decimal());
     Ok(Transformed::yes(match expression {
-        Expr::Negative(value) if is_integer(&value)? => Check::Negate.of([*value]),
+        // Also for floats: DataFusion cannot plan a window over the negative of a call.
+        Expr::Negative(value) if value.get_type(inputs)?.is_numeric() => Check::Negate.of([*value]),
         Expr::BinaryExpr(both)
             if let Some(check) = Check::instead_of(both.op)
                 && is_integer(&both.right)?
@@ -109,15 +110,6 @@ fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             if call.name().starts_with("to_timestamp") || is_decimal(&expression)? =>
         {
             Check::Digits.of([expression])
-        }
-        // The optimiser would drop this cast from a comparison, although it rounds.
-        Expr::Cast(ref cast) if is_decimal(&cast.expr)? => Check::Digits.of([expression]),
-        Expr::Cast(mut cast)
-            if !Check::Digits.is(&cast.expr)
-                && let Some(scale) = decimals_of(&cast, inputs)? =>
-        {
-            *cast.expr = Check::Decimals.of([*cast.expr, lit(scale)]);
-            Expr::Cast(cast)
         }
         other => return Ok(Transformed::no(other)),
     }))

@@ -105,6 +105,13 @@ impl VisitorMut for Adapter {
                     Err(_) => return Break("this use of AT TIME ZONE"),
                 }
             }
+            Expr::AnyOp { left, compare_op: op @ BinaryOperator::Eq, right, .. }
+            | Expr::AllOp { left, compare_op: op @ BinaryOperator::NotEq, right }
+                if let Expr::Subquery(subquery) = &**right =>
+            {
+                let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
+                *expression = Expr::InSubquery { expr, subquery: subquery.clone(), negated };
+            }
             Expr::Cast { data_type, expr, .. } => adapt_cast(expr, data_type),
             _ => {}
         }
@@ -136,12 +143,12 @@ fn is_large_integer(number: &str) -> bool {
 /// Lets a cast read a number from its text, where DataFusion would round it to a float first.
 fn cast_from_text(value: &mut Expr, to: &DataType) {
     let is_decimal = matches!(to, DataType::Numeric(_) | DataType::Decimal(_));
-    let is_inexact = |it: &String| is_large_integer(it) || is_decimal && !it.contains(['e', 'E']);
+    let is_inexact = |it: &String| is_large_integer(it) || is_decimal;
     match value {
         Expr::Nested(inner) => cast_from_text(inner, to),
         Expr::Array(array)
             if let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = to
-                && array.elem.iter().all(|it| number_in(it).is_some()) =>
+                && array.elem.iter().any(|it| number_in(it).is_some()) =>
         {
             array.elem.iter_mut().for_each(|it| *it = cast(it.clone(), (**element).clone()));
         }

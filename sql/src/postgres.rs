@@ -16,7 +16,6 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast;
-use datafusion_postgres::arrow_pg::datatypes::encode_recordbatch;
 use datafusion_postgres::{DfSessionService, Parser, pgwire};
 use futures_util::stream::{iter, once};
 use futures_util::{Sink, SinkExt, StreamExt, TryStreamExt};
@@ -97,25 +96,17 @@ impl Connection {
             let columns = Schema::empty().into();
             return Ok(Prepared { parsed, plan: None, parameters: Vec::new(), columns });
         }
-        let declared = &types::complete(&parsed, declared);
-        let plan_with = async |numeric| {
-            self.session
-                .plan(types::declare(parsed.clone(), declared, numeric))
-                .await
-                .map_err(failed)
-        };
-        let plan = plan_with(None).await?;
-        let typed = match declared.contains(&Some(Type::NUMERIC)) {
-            true => {
-                &plan_with(Some(ast::DataType::Numeric(ast::ExactNumberInfo::Precision(1)))).await?
-            }
-            false => &plan,
-        };
-        let columns = types::described(&*self.session.columns(typed).await);
+        let declared = types::complete(&parsed, declared);
+        let plan = self
+            .session
+            .plan(types::declare(parsed.clone(), &declared, &[]))
+            .await
+            .map_err(failed)?;
+        let columns = types::described(&*self.session.columns(&plan).await);
         let mut parameters = self
             .types
             .get_parameter_types(&(String::new(), Some((parsed.clone(), plan.clone()))))?;
-        for (of, declared) in parameters.iter_mut().zip(declared) {
+        for (of, declared) in parameters.iter_mut().zip(&declared) {
             *of = declared.as_ref().unwrap_or(of).clone();
         }
         parameters.iter_mut().filter(|of| **of == Type::UNKNOWN).for_each(|of| *of = Type::TEXT);
@@ -136,8 +127,7 @@ impl Connection {
         let (statement, batches) = self.session.run(plan, options).await.map_err(failed)?;
         let (columns, schema) = (fields.clone(), prepared.columns.clone());
         let rows = batches.map(move |batch| {
-            let batch = batch.and_then(|batch| types::as_described(&batch, &schema, &columns));
-            batch.map(|batch| iter(encode_recordbatch(columns.clone(), batch))).map_err(failed)
+            types::rows(&batch.map_err(failed)?, &schema, columns.clone()).map(iter).map_err(failed)
         });
         let end = once(async move { lock(&notices).extend(statement.notices()) })
             .filter_map(async |()| None);

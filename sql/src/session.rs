@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchemaRef;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
@@ -122,18 +121,13 @@ impl Session {
         }
     }
 
-    /// The columns of a plan. Until it is analysed, a `UNION` claims the types of its first branch.
+    /// The columns of a plan. Until it is analysed, a `UNION` or `CASE` claims the type of its first branch.
     pub(crate) async fn columns(&self, plan: &LogicalPlan) -> DFSchemaRef {
-        let mut has_union = false;
-        let _ = plan.apply_with_subqueries(|node| {
-            has_union |= matches!(node, LogicalPlan::Union(_));
-            Ok(TreeNodeRecursion::Continue)
-        });
         let state = self.state.lock().await;
-        let analyse =
-            || state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {});
+        let analysed =
+            state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {});
         // Parameters without values may fail here. Other errors return when the plan runs.
-        has_union.then(analyse).and_then(Result::ok).as_ref().unwrap_or(plan).schema().clone()
+        analysed.as_ref().unwrap_or(plan).schema().clone()
     }
 
     /// Starts a plan whose parameters have their values.

@@ -10,26 +10,40 @@ use crate::error::refuse;
 pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let check = |node: &LogicalPlan| {
         check_nulls(node)?;
-        node.apply_expressions(|expression| expression.apply(check_empty_groups))
+        node.apply_expressions(|expression| expression.apply(check_join))
     };
     plan.apply_with_subqueries(check).map(drop)
 }
 
-/// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has none.
-fn check_empty_groups(expression: &Expr) -> Result<TreeNodeRecursion> {
+/// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has none,
+/// and it ignores `OFFSET`.
+fn check_join(expression: &Expr) -> Result<TreeNodeRecursion> {
     let subquery = match expression {
         Expr::Exists(test) => &test.subquery,
         Expr::InSubquery(test) => &test.subquery,
-        Expr::SetComparison(test) => &test.subquery,
+        // The operand may be taken for a column of the subquery.
+        Expr::SetComparison(_) => {
+            return refuse(
+                "this ANY or ALL of a subquery. Compare with (SELECT min(..)) or (SELECT max(..))",
+            );
+        }
         _ => return Ok(TreeNodeRecursion::Continue),
     };
     let is_lost = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Aggregate(step)
-            if step.group_expr.is_empty() && !step.input.all_out_ref_exprs().is_empty()))
+        let input = match node {
+            LogicalPlan::Aggregate(step)
+                if matches!(step.group_expr[..], [] | [Expr::GroupingSet(_)]) =>
+            {
+                &step.input
+            }
+            LogicalPlan::Limit(step) if step.skip.is_some() => &step.input,
+            _ => return Ok(false),
+        };
+        Ok(!input.all_out_ref_exprs().is_empty())
     };
     match subquery.subquery.exists(is_lost)? {
         true => refuse(
-            "EXISTS, IN, ANY or ALL over an aggregate that reads the outer row. Compare with (SELECT ..) instead",
+            "EXISTS or IN over an aggregate or OFFSET that reads the outer row. Compare with (SELECT ..) instead",
         ),
         false => Ok(TreeNodeRecursion::Continue),
     }

@@ -83,11 +83,33 @@ class Numbers(Case):
             ("array[12345678901234567890123456789012.12, -1]::numeric(38, 2)[]",), ("(-(12345678901234567890.12))::numeric(38, 2)",),
         ])
 
+    def test_mixed_types_give_the_answers_of_postgresql(self):
+        prices = "(SELECT n, n::numeric(10, 2) / 100::numeric(3) AS d FROM generate_series(1, 2000) s(n))"
+        self.assert_as_postgresql([
+            ("8.03::numeric(10, 2) = 8.03",), (f"count(*) FROM {prices} t WHERE d = n::float / 100",), ("'1e-05'::numeric",),
+            (f"n FROM {prices} t JOIN (VALUES (1)) v(k) ON d = k",), (f"n FROM {prices} t WHERE d IN (SELECT 2::bigint)",),
+            ("CASE WHEN false THEN 1 ELSE 2.5 END",), ("CASE WHEN true THEN 1.25::numeric(10, 2) ELSE '0' END",),
+            ("* FROM (VALUES (1), (%s)) v", Decimal("2.5")), ("array[1234567890123456.78, NULL]::numeric(38, 2)[]",),
+            ("(row_number() OVER (ORDER BY n) - 1) / 2 FROM generate_series(1, 4) s(n)",), ("NULL::interval",),
+            ("rank() OVER (ORDER BY -abs(x)) FROM (VALUES (1.5), (2.5)) v(x) ORDER BY x",),
+            ("rank() OVER (ORDER BY n) - rank() OVER (ORDER BY n DESC) FROM generate_series(1, 2) s(n) ORDER BY n",),
+            ("n FROM generate_series(1, 3) s(n) WHERE n = ANY(SELECT n FROM generate_series(2, 2) s(n))",),
+        ])
+        refused = [
+            ("lag(1, 1, 0.5) OVER ()",), ("unnest(%s)", [Decimal("1.5")]), ("1 WHERE 1 > ALL(SELECT version FROM kv)",),
+            ("1 FROM kv a WHERE EXISTS (SELECT 1 FROM kv b WHERE b.key = a.key OFFSET 1)",),
+            ("CASE interval '1 day' WHEN interval '24 hours' THEN 1 END",), ("x::float FROM (SELECT value->'n' AS x FROM kv) t",),
+        ]
+        with self.it.connect() as own:
+            for rest, *values in refused:
+                with self.subTest(rest), self.assertRaisesRegex(psycopg.Error, "not supported|more decimals"):
+                    own.execute(f"SELECT {rest}", values)
+
     def test_only_a_cast_rounds(self):
         row = "FROM (VALUES (1.26::numeric(10, 2))) t(x)"
         self.assert_as_postgresql([(f"{test} {row}",) for test in ["x::int = 1", "x::numeric(10) > 1", "x = '1.260'", "x = '1.259'::numeric(10, 2)"]])
         self.assertEqual(self.it.sql("SELECT 1000::numeric(10) * $1", "0.19"), [("190.00",)])
-        for test in ["x = '1.259'", "x IN ('1', '1.259')", "x > '1.259' || ''"]:
+        for test in ["x = '1.259'", "x IN ('1', '1.259')", "x IN ('1.259', '2', '3', '4')", "x > '1.259' || ''"]:
             self.assertIn("more decimals", self.it.cli("sql", f"SELECT {test} {row}", code=2))
 
     def test_intervals_compare_by_their_length(self):

@@ -1,8 +1,9 @@
 //! The functions that take the place of inexact operations.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
@@ -49,16 +50,22 @@ pub(super) enum Check {
     Digits,
     /// Passes a text on, unless it has more decimals than the second operand says.
     Decimals,
+    /// Writes a float or a text as a number without an exponent. A float gets its shortest form: 8.03, not 8.0299.
+    Plain,
     /// Splits a duration into days and a rest, as PostgreSQL does.
     Days,
     /// Gives intervals of the same length the same form. A month has 30 days.
     Length,
+    /// Passes its first operand on. A random second one hides from the optimiser that it is constant or sorted.
+    Opaque,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 8] = {
-        use Check::{Add, Days, Decimals, Digits, Length, Multiply, Negate, Subtract};
-        [Add, Subtract, Multiply, Negate, Digits, Decimals, Days, Length]
+    pub(super) const ALL: [Self; 10] = {
+        use Check::{
+            Add, Days, Decimals, Digits, Length, Multiply, Negate, Opaque, Plain, Subtract,
+        };
+        [Add, Subtract, Multiply, Negate, Digits, Decimals, Plain, Days, Length, Opaque]
     };
 
     fn name(self) -> &'static str {
@@ -69,8 +76,10 @@ impl Check {
             Self::Negate => "checked_negate",
             Self::Digits => "checked_digits",
             Self::Decimals => "checked_decimals",
+            Self::Plain => "checked_plain",
             Self::Days => "checked_days",
             Self::Length => "checked_length",
+            Self::Opaque => "opaque",
         }
     }
 
@@ -88,7 +97,12 @@ impl Check {
     }
 
     pub(super) fn function(self) -> ScalarUDF {
-        let operands = if self.operator().is_some() || self == Self::Decimals { 2 } else { 1 };
+        let operands = if self.operator().is_some() || matches!(self, Self::Decimals | Self::Opaque)
+        {
+            2
+        } else {
+            1
+        };
         Checked(self, Signature::any(operands, Volatility::Immutable)).into()
     }
 
@@ -109,16 +123,6 @@ impl ScalarUDFImpl for Checked {
         self.0.name()
     }
 
-    /// The name of the replaced expression. An alias cannot keep it within `ROLLUP`.
-    fn schema_name(&self, operands: &[Expr]) -> Result<String> {
-        let name = |operand: &Expr| operand.schema_name().to_string();
-        Ok(match (self.0.operator(), operands) {
-            (Some(operator), [left, right]) => format!("{} {operator} {}", name(left), name(right)),
-            (None, [value]) if self.0 == Check::Negate => format!("(- {})", name(value)),
-            _ => operands.iter().take(1).map(name).collect(),
-        })
-    }
-
     fn signature(&self) -> &Signature {
         &self.1
     }
@@ -131,6 +135,7 @@ impl ScalarUDFImpl for Checked {
         let Some(first) = call.arg_fields.first() else { return internal_err!("no operand") };
         let is_nullable = call.arg_fields.iter().any(|field| field.is_nullable());
         let of = match self.0 {
+            Check::Plain => DataType::Utf8,
             Check::Days | Check::Length => INTERVAL,
             _ => first.data_type().clone(),
         };
@@ -148,6 +153,8 @@ impl ScalarUDFImpl for Checked {
             (Check::Negate, [value]) => unary(value, |array| numeric::neg(array)),
             (Check::Digits, [value]) => unary(value, check_digits),
             (Check::Days, [value]) => unary(value, split_days),
+            (Check::Opaque, [value, _]) => Ok(value.clone()),
+            (Check::Plain, [value]) => unary(value, plain),
             (Check::Length, [value]) => unary(value, normalize),
             (Check::Decimals, [text, ColumnarValue::Scalar(ScalarValue::Int8(Some(most)))]) => {
                 return check_decimals(&text.to_array(call.number_rows)?, *most)
@@ -196,6 +203,22 @@ fn check_decimals(texts: &ArrayRef, most: i8) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn plain(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let texts = cast_with_options(array, &DataType::Utf8, &STRICT)?;
+    // A float with more than 76 decimals is no numeric, but it can be rounded to one.
+    let expand =
+        |text: &str| match crate::numeric::parse(text).and_then(|it| it.cast_to(&DataType::Utf8)) {
+            Ok(number) => number.to_string(),
+            Err(_) => text.parse::<f64>().map_or(text.to_owned(), |float| float.to_string()),
+        };
+    let texts = texts.as_string::<i32>().iter().map(|text| {
+        text.map(
+            |text| if text.contains(['e', 'E']) { Cow::Owned(expand(text)) } else { text.into() },
+        )
+    });
+    Ok(Arc::new(texts.collect::<StringArray>()))
 }
 
 fn normalize(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {

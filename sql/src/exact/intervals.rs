@@ -6,8 +6,9 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
+use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, SortExpr};
+use datafusion::logical_expr::{Case, Distinct, Expr, ExprSchemable, LogicalPlan, Operator};
 
 use super::Rewritten;
 use super::functions::Check;
@@ -55,6 +56,11 @@ fn check_call(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             let is_changed = check_extract(&mut call.args, inputs)?;
             return Ok(Transformed::new_transformed(expression, is_changed));
         }
+        Expr::Case(Case { expr: Some(value), .. })
+        | Expr::InSubquery(InSubquery { expr: value, .. }) => {
+            ensure_none([&**value].into_iter(), inputs)?;
+            return Ok(Transformed::no(expression));
+        }
         Expr::ScalarFunction(call) => (call.func.name(), &call.args, &[][..]),
         Expr::AggregateFunction(it) => (it.func.name(), &it.params.args, &it.params.order_by[..]),
         Expr::WindowFunction(it) => (it.fun.name(), &it.params.args, &it.params.order_by[..]),
@@ -65,15 +71,24 @@ fn check_call(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     Ok(Transformed::no(expression))
 }
 
-/// Refuses `ORDER BY` an interval.
-pub(super) fn ensure_unsorted(node: &LogicalPlan) -> Result<()> {
-    let LogicalPlan::Sort(sort) = node else { return Ok(()) };
-    ensure_none(sort.expr.iter().map(|SortExpr { expr, .. }| expr), &merge_schema(&node.inputs()))
+/// Refuses the steps that compare intervals themselves.
+pub(super) fn ensure_no_key(node: &LogicalPlan) -> Result<()> {
+    let keys: Vec<&Expr> = match node {
+        LogicalPlan::Sort(sort) => sort.expr.iter().map(|key| &key.expr).collect(),
+        LogicalPlan::Distinct(Distinct::On(step)) => {
+            step.sort_expr.iter().flatten().map(|key| &key.expr).collect()
+        }
+        LogicalPlan::Join(join) => join.on.iter().map(|(left, _)| left).collect(),
+        _ => return Ok(()),
+    };
+    ensure_none(keys.into_iter(), &merge_schema(&node.inputs()))
 }
 
 fn ensure_none<'e>(mut values: impl Iterator<Item = &'e Expr>, inputs: &DFSchema) -> Result<()> {
     values.try_for_each(|value| match is_interval(value, inputs)? {
-        true => refuse("sums and orders of such intervals. Use extract(epoch FROM ..)"),
+        true => {
+            refuse("this use of intervals that may have days or months. Use extract(epoch FROM ..)")
+        }
         false => Ok(()),
     })
 }

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::sql::sqlparser::ast::Statement;
 use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
@@ -22,7 +23,7 @@ use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::extendedquery::Execute;
 
 use super::{Connection, Prepared, commands, failed, types};
-use crate::error::fail;
+use crate::error::{fail, refuse};
 
 #[async_trait]
 impl QueryParser for Connection {
@@ -111,23 +112,32 @@ impl ExtendedQueryHandler for Connection {
         PgWireError: From<C::Error>,
     {
         let prepared = &portal.statement.statement;
-        let bound = prepared
-            .plan
-            .clone()
-            .map(|plan| plan.replace_params_with_values(&values(portal)?).map_err(failed));
-        self.execute(prepared, bound.transpose()?.as_ref(), &portal.result_column_format).await
+        let (mut plan, values) = (prepared.plan.clone(), values(portal)?);
+        if plan.is_some() && prepared.parameters.contains(&Type::NUMERIC) {
+            let declared: Vec<_> = prepared.parameters.iter().cloned().map(Some).collect();
+            let statement = types::declare(prepared.parsed.clone(), &declared, &values);
+            plan = Some(self.session.plan(statement).await.map_err(failed)?);
+        }
+        let bound = plan.map(|plan| plan.replace_params_with_values(&ParamValues::List(values)));
+        let bound = bound.transpose().map_err(failed)?;
+        self.execute(prepared, bound.as_ref(), &portal.result_column_format).await
     }
 }
 
 /// The values of the parameters. The library reads all but numerics, which it would round.
-fn values(portal: &Portal<Prepared>) -> PgWireResult<ParamValues> {
+fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     let types = &portal.statement.statement.parameters;
     let mut others = Portal::new_cursor(String::new(), portal.statement.clone());
     others.parameters.clone_from(&portal.parameters);
     others.parameter_format = portal.parameter_format.clone();
     let mut numerics = Vec::new();
     for (at, (bytes, of)) in others.parameters.iter_mut().zip(types).enumerate() {
-        if *of == Type::NUMERIC {
+        if *of == Type::NUMERIC_ARRAY {
+            return refuse(
+                "an array of numerics as a parameter. Pass texts, as $1::text[]::numeric(10, 2)[]",
+            )
+            .map_err(failed);
+        } else if *of == Type::NUMERIC {
             let format = portal.parameter_format.format_for(at);
             let value = bytes.take().map(|bytes| types::numeric_parameter(&bytes, format));
             numerics.push((
@@ -137,9 +147,11 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<ParamValues> {
         }
     }
     let types: Vec<_> = types.iter().map(Some).collect();
-    let mut values = deserialize_parameters_with_server_types(&others, &[], &types)?;
-    if let ParamValues::List(values) = &mut values {
-        numerics.into_iter().for_each(|(at, value)| values[at] = value.into());
-    }
+    let ParamValues::List(mut values) =
+        deserialize_parameters_with_server_types(&others, &[], &types)?
+    else {
+        return refuse("parameters with names").map_err(failed);
+    };
+    numerics.into_iter().for_each(|(at, value)| values[at] = value.into());
     Ok(values)
 }

@@ -3,19 +3,21 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch, RecordBatchOptions,
-};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, Schema, SchemaRef};
+use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, Expr, Statement, Value, visit_expressions_mut,
+    self, ArrayElemTypeDef, ExactNumberInfo, Expr, Statement, Value, visit_expressions_mut,
 };
+use datafusion_postgres::arrow_pg::encoder::encode_value;
 use datafusion_postgres::pgwire::api::Type;
-use datafusion_postgres::pgwire::api::results::{FieldFormat, FieldInfo};
+use datafusion_postgres::pgwire::api::results::{DataRowEncoder, FieldFormat, FieldInfo};
+use datafusion_postgres::pgwire::error::PgWireResult;
+use datafusion_postgres::pgwire::messages::data::DataRow;
 use net_sql_wire::ErrorKind;
 
 use crate::error::fail;
@@ -70,16 +72,26 @@ pub(super) fn complete(statement: &Statement, declared: &[Option<Type>]) -> Vec<
     types
 }
 
-/// Casts parameters to their declared types. A numeric gets `numeric`, if that is given: each value has its own
-/// digits, so this cast only serves to describe the result.
+/// Casts parameters to their declared types. Each numeric has digits of its own, so it gets the type of its value.
 pub(super) fn declare(
     mut statement: Statement,
     declared: &[Option<Type>],
-    numeric: Option<ast::DataType>,
+    values: &[ScalarAndMetadata],
 ) -> Statement {
-    let type_of = |expression: &Expr| match declared.get(position(expression)?)?.as_ref()? {
-        &Type::NUMERIC => numeric.clone(),
-        other => sql_type(other),
+    let numeric = |at: usize| {
+        let (digits, scale) = match values.get(at).map(|value| value.value()) {
+            Some(
+                &(ScalarValue::Decimal128(_, digits, scale)
+                | ScalarValue::Decimal256(_, digits, scale)),
+            ) => (digits, scale),
+            _ => (1, 0),
+        };
+        ast::DataType::Numeric(ExactNumberInfo::PrecisionAndScale(digits.into(), scale.into()))
+    };
+    let type_of = |expression: &Expr| {
+        let at = position(expression)?;
+        let of = declared.get(at)?.as_ref()?;
+        if *of == Type::NUMERIC { Some(numeric(at)) } else { sql_type(of) }
     };
     let _ = visit_expressions_mut(&mut statement, |expression| {
         if let Some(data_type) = type_of(expression) {
@@ -115,20 +127,33 @@ pub(super) fn described(columns: &DFSchema) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-/// Rows that the library can send as the client expects them. Fails if that would change a value.
-pub(super) fn as_described(
+/// The rows of a batch as the client expects them. Fails if that would change a value.
+pub(super) fn rows(
     batch: &RecordBatch,
     schema: &Schema,
-    formats: &[FieldInfo],
-) -> Result<RecordBatch> {
-    let (mut fields, mut columns) = (Vec::new(), Vec::new());
-    for ((array, field), wire) in batch.columns().iter().zip(schema.fields()).zip(formats) {
+    formats: Arc<Vec<FieldInfo>>,
+) -> Result<impl Iterator<Item = PgWireResult<DataRow>> + use<>> {
+    let mut columns = Vec::new();
+    for ((array, field), wire) in batch.columns().iter().zip(schema.fields()).zip(formats.iter()) {
         let array = convert(array, field.data_type(), wire.format())?;
-        fields.push((**field).clone().with_data_type(array.data_type().clone()));
-        columns.push(array);
+        columns.push(((**field).clone().with_data_type(array.data_type().clone()), array));
     }
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(Schema::new(fields).into(), columns, &options)?)
+    let mut encoder = DataRowEncoder::new(formats.clone());
+    Ok((0..batch.num_rows()).map(move |row| {
+        for ((field, array), wire) in columns.iter().zip(formats.iter()) {
+            match array.is_null(row) {
+                // The library would send a missing interval as zero.
+                true => encoder.encode_field_with_type_and_format(
+                    &None::<&str>,
+                    wire.datatype(),
+                    wire.format(),
+                    wire.format_options(),
+                )?,
+                false => encode_value(&mut encoder, array, row, field, wire)?,
+            }
+        }
+        Ok(encoder.take_row())
+    }))
 }
 
 fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<ArrayRef> {
@@ -150,7 +175,7 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
     }
     let converted = cast(array, to)?;
     let may_round = from != to && (from.is_numeric() || from.is_temporal()) && !to.is_string();
-    if may_round && *cast(&converted, from)? != **array {
+    if to.is_decimal() || may_round && *cast(&converted, from)? != **array {
         let text =
             "a result does not fit the type that the query has announced. Cast its parameters";
         return fail(ErrorKind::Invalid, text);

@@ -20,6 +20,8 @@ mod log;
 mod read;
 mod record;
 mod recover;
+#[cfg(test)]
+mod removal_tests;
 mod repair;
 mod scrub;
 mod search;

@@ -168,6 +168,8 @@ pub(crate) struct State<D> {
     pub damage: Option<(u64, String)>,
     /// Whether a scrub has found the file of the newest segment missing or cut off.
     pub is_end_lost: bool,
+    /// Purged segments whose files could not be removed yet, oldest first.
+    pub unremoved: VecDeque<Arc<Segment>>,
     /// Counters since the log was opened.
     pub counters: LogCounters,
     options: LogOptions,
@@ -222,6 +224,7 @@ impl<D> State<D> {
             failure: None,
             damage: None,
             is_end_lost: false,
+            unremoved: VecDeque::new(),
             counters: LogCounters::default(),
             options,
         };

@@ -244,7 +244,7 @@ impl<D> Files<'_, D> {
             self.sync().map_err(Stop::Failed)?;
             // Only once the purge is durable; otherwise a crash would lose entries that the log still
             // has.
-            removed.iter().for_each(|segment| self.retire(segment));
+            self.retire_in_order(removed);
         }
         written
     }
@@ -313,8 +313,26 @@ impl<D> Files<'_, D> {
         Ok(())
     }
 
-    /// Removes a segment, or keeps its file as the spare. Failing to free space is not fatal.
-    fn retire(&self, segment: &Segment) {
+    /// Failing to free space is not fatal. But later segments must wait for the next purge then, since recovery
+    /// takes a hole in the sequence for damage.
+    fn retire_in_order(&self, removed: Vec<Arc<Segment>>) {
+        if removed.is_empty() {
+            return;
+        }
+        let mut left = std::mem::take(&mut self.shared.lock().unremoved);
+        left.extend(removed);
+        while let Some(segment) = left.front() {
+            if let Err(error) = self.retire(segment) {
+                tracing::warn!(segment = segment.sequence, %error, "cannot remove a purged segment");
+                break;
+            }
+            left.pop_front();
+        }
+        self.shared.lock().unremoved = left;
+    }
+
+    /// Removes a segment, or keeps its file as the spare.
+    fn retire(&self, segment: &Segment) -> io::Result<()> {
         let disk = &*self.shared.disk;
         let name = file_name(segment.sequence);
         // The end of a segment of an earlier opening may have been given back.
@@ -322,12 +340,15 @@ impl<D> Files<'_, D> {
         let is_reused = is_whole
             && segment.capacity == self.shared.options.segment_bytes
             && disk.open(SPARE_NAME).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        let result = if is_reused { disk.rename(&name, SPARE_NAME) } else { disk.remove(&name) };
-        // Durable one by one, oldest first: a crash must not leave a hole in the sequence.
-        let result = result.and_then(|()| disk.sync_dir());
-        if let Err(error) = result {
-            tracing::warn!(segment = segment.sequence, %error, "cannot remove a purged segment");
+        if !(is_reused && disk.rename(&name, SPARE_NAME).is_ok())
+            && let Err(error) = disk.remove(&name)
+            // An earlier attempt has come this far.
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(error);
         }
+        // Durable one by one, oldest first: a crash must not leave a hole in the sequence.
+        disk.sync_dir()
     }
 }
 

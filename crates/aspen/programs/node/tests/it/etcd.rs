@@ -81,6 +81,10 @@ fn a_token_allows_the_same_on_every_member_and_by_every_call() {
     let reader = cli.run(&["token", "create", "--capability", "read:a", "--key-file", &key]);
     let reader = reader.text().trim().to_owned();
 
+    until("the learner to know the keys of tokens", || {
+        let read = json!({ "key": text("a") });
+        (post(&second, &root, "kv/range", &read).0 == "200").then_some(())
+    });
     let lease = json!({ "ID": 7, "TTL": 600 });
     assert_eq!(post(&second, &root, "lease/grant", &lease).0, "200");
     assert_eq!(post(&first, &root, "kv/put", &json!({ "key": text("a") })).0, "200");

@@ -134,6 +134,8 @@ pub(crate) struct Greeter {
     /// The member of another cluster that took this node for one of its own last, by its number there.
     stranger: Mutex<Option<(u64, Instant)>>,
     callers: Mutex<BTreeMap<u64, EntityId>>,
+    /// Tells that a caller waits for the next greeting.
+    hurry: Notify,
 }
 
 /// Others that must welcome a node before it takes part: with itself a majority, so that it waits for
@@ -164,8 +166,8 @@ impl Greeter {
         if !needs_welcome {
             gate.open();
         }
-        let (rival, stranger, callers) = Default::default();
-        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers }
+        let (rival, stranger, callers, hurry) = Default::default();
+        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers, hurry }
     }
 
     fn local(&self) -> u64 {
@@ -234,6 +236,12 @@ impl Greeter {
             callers.insert(sender, from);
         }
         Err(Refusal::TooEarly)
+    }
+
+    /// Greets the callers at once, and waits a moment for a welcome. A refusal would make a leader pause.
+    pub(super) async fn greet_now(&self) {
+        self.hurry.notify_one();
+        let _ = tokio::time::timeout(AGAIN, self.gate.opened()).await;
     }
 
     /// Answers a greeting. Nodes that are not members here have nothing to fear from this node.
@@ -354,6 +362,7 @@ impl Greeter {
                     Ok(()) => is_settled = false,
                     Err(_) => return,
                 },
+                () = self.hurry.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }

@@ -110,8 +110,16 @@ impl RaftService {
             RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. }
         );
         self.peers.hear_log_time(frame.log_time, has_entries);
+        if self.greeter.ensure_open(frame.sender, from).is_err() && !self.has_members() {
+            self.greeter.greet_now().await;
+        }
         self.greeter.ensure_open(frame.sender, from)?;
         self.answer(frame.request).await
+    }
+
+    fn has_members(&self) -> bool {
+        let server = self.raft.server_metrics();
+        server.borrow_watched().membership_config.membership().nodes().next().is_some()
     }
 
     /// Refuses messages of other clusters. A node without members joins the cluster of the first leader
@@ -120,13 +128,8 @@ impl RaftService {
         if self.peers.cluster() == frame.cluster {
             return Ok(());
         }
-        let has_members = {
-            let server = self.raft.server_metrics();
-            let metrics = server.borrow_watched();
-            metrics.membership_config.membership().nodes().next().is_some()
-        };
         match frame.request {
-            _ if has_members => Err(Refusal::OtherCluster),
+            _ if self.has_members() => Err(Refusal::OtherCluster),
             RaftRequest::Append { .. }
             | RaftRequest::SnapshotOffer { .. }
             | RaftRequest::SnapshotInstall { .. }
@@ -325,21 +328,43 @@ mod tests {
     use aspen_api::MemberId;
     use net_disk::MemoryDisk;
     use net_log::WriterDrive;
+    use net_types::PeerAddr;
+    use net_wire::Class;
 
     use super::super::time_estimate::TimeReport;
     use super::*;
+    use crate::net::{Transport, TransportFuture};
     use crate::snapshot::Spool;
     use crate::testing::{NullTransport, addr, entity};
     use crate::types::MembershipRecord;
     use crate::{ClusterConfig, ClusterNode};
 
-    async fn start(n: u64) -> ClusterNode {
+    /// Brings the greetings of node 2 to a node without members, which welcomes everybody.
+    struct Welcoming(ClusterNode);
+
+    impl Transport for Welcoming {
+        fn call(
+            &self,
+            _: &PeerAddr,
+            _: &'static str,
+            _: Class,
+            body: Bytes,
+            _: Duration,
+        ) -> TransportFuture {
+            let node = self.0.clone();
+            Box::pin(async move { Ok(node.handle_raft(entity(2), body).await) })
+        }
+
+        fn add_peer(&self, _: &PeerAddr) {}
+    }
+
+    async fn start(n: u64, transport: impl Transport) -> ClusterNode {
         let config = ClusterConfig {
             writer: WriterDrive::Task(Arc::new(|| Duration::ZERO)),
             blocking: Blocking::Inline,
             ..ClusterConfig::new(MemberId(n), addr(n), Arc::new(MemoryDisk::new()))
         };
-        ClusterNode::start(config, Arc::new(NullTransport)).await.unwrap()
+        ClusterNode::start(config, Arc::new(transport)).await.unwrap()
     }
 
     /// Node 1 asks `node`.
@@ -352,7 +377,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_snapshot_of_an_outdated_leader_can_be_installed_once_it_leads_again() {
-        let (leader, follower) = (start(1).await, start(2).await);
+        let (leader, follower) = (
+            start(1, NullTransport).await,
+            start(2, Welcoming(start(1, NullTransport).await)).await,
+        );
         leader.init().await.unwrap();
         let spool = Spool::open(Arc::new(MemoryDisk::new())).unwrap();
         let file = spool.file_of(&leader.local_view().unwrap()).unwrap();

@@ -152,6 +152,8 @@ impl World {
         first.init().await.map_err(failed)?;
         for n in &NODES[1..] {
             first.add_learner(MemberId(*n), addr(*n)).await.map_err(failed)?;
+            // A majority would not wait for the last one.
+            first.has_caught_up(MemberId(*n)).await;
         }
         first.change_membership(&NODES.map(MemberId)).await.map(drop).map_err(failed)
     }

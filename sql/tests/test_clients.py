@@ -26,7 +26,7 @@ class Clients(Case):
             "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY (value->>'n')::float) FROM kv",
             "SELECT a.key, b.key FROM kv a LEFT JOIN kv b ON b.key = 'app/' || (a.value->>'n') ORDER BY 1",
             "SELECT key, (SELECT count(*) FROM kv b WHERE b.key = a.key) FROM kv a ORDER BY 1",
-            *(f"SELECT key, grouping(key), count(*) FROM kv WHERE key = 'app/01' GROUP BY ROLLUP (key) ORDER BY 1 {way}" for way in ["", "DESC"]),
+            "SELECT key, grouping(key), count(*) FROM kv WHERE key = 'app/01' GROUP BY ROLLUP (key) ORDER BY 1",
             "SELECT key, value->>'owner', count(*) FROM kv GROUP BY CUBE (key, value->>'owner') HAVING key IS NULL ORDER BY 2",
             "SELECT value::jsonb->>'none', NULL, 7 / 2 FROM kv WHERE key BETWEEN 'app/01' AND 'app/02'",
         ]

@@ -35,11 +35,12 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
         return fail(ErrorKind::Invalid, "give exactly one query, such as SHOW TABLES");
     };
     let plan = bind(session.plan(parsed).await?, &query.parameters)?;
+    let plan = session.analyse(plan).await?;
+    let schema = plan.columns().clone();
     let (timeout, allows_partial) = (Duration::from_millis(query.timeout_ms), query.allows_partial);
     let (statement, mut batches) =
-        session.run(&plan, Options { timeout, allows_partial, ..Options::default() }).await?;
+        session.run(plan, Options { timeout, allows_partial, ..Options::default() }).await?;
     let send = |output| session.link.call(Call::Send(Ok(output)));
-    let schema = session.columns(&plan).await;
     let columns = schema.iter().map(|(table, field)| {
         // Rows become objects, so two columns need two names.
         let is_shared = schema.fields_with_unqualified_name(field.name()).len() > 1;

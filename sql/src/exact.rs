@@ -2,13 +2,19 @@
 //!
 //! Invariant: each column keeps its name, by which later steps find it.
 
+mod branches;
 mod casts;
 mod functions;
 mod intervals;
+mod kernels;
+mod lists;
+mod quotients;
 mod sums;
+mod times;
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
@@ -32,17 +38,41 @@ pub(crate) fn register(context: &SessionContext) {
 
 /// Our rules around those that give operands their common types.
 pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
-    let checks = |node| {
-        let node = rewrite(node, intervals::check)?;
-        intervals::ensure_no_key(&node.data)?;
-        node.transform_data(|node| rewrite(node, check))?
-            .transform_data(|node| rewrite(node, casts::check))?
-            .transform_data(hide_grouping_keys)?
-            .transform_data(sums::widen)
+    let rule = |name, step| Arc::new(EachStep(name, step)) as Rule;
+    let first = [rule("loosen_types", branches::loosen), rule("prepare_casts", prepare)];
+    [&first, rules, &[rule("add_checks", add_checks)]].concat()
+}
+
+fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
+    times::ensure_no_split_sum(&node)?;
+    let all = |expression, inputs: &DFSchema| {
+        casts::prepare(expression, inputs)?
+            .transform_data(|it| lists::prepare(it, inputs))?
+            .transform_data(|it| times::prepare(it, inputs))?
+            .transform_data(|it| quotients::prepare(it, inputs))
     };
-    let first: Rule = Arc::new(EachStep("prepare_casts", |node| rewrite(node, casts::prepare)));
-    let last: Rule = Arc::new(EachStep("add_checks", checks));
-    [&[first], rules, &[last]].concat()
+    branches::retype(rewrite(node, all)?.data).map(Transformed::yes)
+}
+
+fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let node = rewrite(node, intervals::check)?;
+    intervals::ensure_no_key(&node.data)?;
+    let numbers = |expression, inputs: &DFSchema| {
+        quotients::check(expression, inputs)?.transform_data(|it| check(it, inputs))
+    };
+    node.transform_data(|node| rewrite(node, numbers))?
+        .transform_data(|node| rewrite(node, casts::check))?
+        .transform_data(hide_grouping_keys)?
+        .transform_data(sums::widen)
+}
+
+/// Whether a type passes the test, or one of its elements or fields does.
+fn holds(of: &DataType, test: fn(&DataType) -> bool) -> bool {
+    match of {
+        DataType::List(element) => holds(element.data_type(), test),
+        DataType::Struct(fields) => fields.iter().any(|field| holds(field.data_type(), test)),
+        other => test(other),
+    }
 }
 
 #[derive(Debug)]
@@ -61,7 +91,7 @@ impl AnalyzerRule for EachStep {
 /// Applies a rule to all expressions of a step, from the inside out.
 fn rewrite(
     node: LogicalPlan,
-    rule: fn(Expr, &DFSchema) -> Rewritten<Expr>,
+    rule: impl Fn(Expr, &DFSchema) -> Rewritten<Expr>,
 ) -> Rewritten<LogicalPlan> {
     let (inputs, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
     let apply = |expression: Expr| {

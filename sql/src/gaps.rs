@@ -1,5 +1,8 @@
 //! SQL that DataFusion accepts and answers differently from PostgreSQL. It is translated or refused.
 
+mod casts;
+mod rows;
+
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
@@ -11,13 +14,14 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr as Planned, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Ident, Query,
-    SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value,
-    ValueWithSpan, VisitMut, VisitorMut,
+    BinaryOperator, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
+    TableFactor, UnaryOperator, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
+pub(crate) use self::casts::{cast, repeat_cast};
+use self::casts::{cast_from_text, is_large_integer, number_in};
 use crate::error::refuse;
 
 /// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
@@ -43,6 +47,16 @@ impl VisitorMut for Adapter {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         adapt_body(&mut query.body)
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        let recursive = query.with.iter_mut().filter(|with| with.recursive);
+        for table in recursive.flat_map(|with| &mut with.cte_tables) {
+            if let SetExpr::SetOperation { right, .. } = &mut *table.query.body {
+                repeat_casts(right);
+            }
+        }
+        Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
@@ -97,13 +111,8 @@ impl VisitorMut for Adapter {
                     "{}({timestamp}, {timestamp} AT TIME ZONE {time_zone})",
                     AtTimeZone::NAME
                 );
-                match Parser::new(&PostgreSqlDialect {})
-                    .try_with_sql(&call)
-                    .and_then(|mut it| it.parse_expr())
-                {
-                    Ok(call) => *expression = call,
-                    Err(_) => return Break("this use of AT TIME ZONE"),
-                }
+                let Some(call) = parse(&call) else { return Break("this use of AT TIME ZONE") };
+                *expression = call;
             }
             Expr::AnyOp { left, compare_op: op @ BinaryOperator::Eq, right, .. }
             | Expr::AllOp { left, compare_op: op @ BinaryOperator::NotEq, right }
@@ -112,84 +121,44 @@ impl VisitorMut for Adapter {
                 let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
                 *expression = Expr::InSubquery { expr, subquery: subquery.clone(), negated };
             }
-            Expr::Cast { data_type, expr, .. } => adapt_cast(expr, data_type),
-            _ => {}
+            // Of DataFusion's two, only `ALL` gives NULL for a NULL in the array.
+            Expr::AnyOp { left, compare_op, right, .. }
+                if let Some(compare_op) = opposite(compare_op)
+                    && !matches!(**right, Expr::Subquery(_)) =>
+            {
+                let all = Expr::AllOp { left: left.clone(), compare_op, right: right.clone() };
+                let not =
+                    Expr::UnaryOp { op: UnaryOperator::Not, expr: Expr::Nested(all.into()).into() };
+                *expression = Expr::Nested(not.into());
+            }
+            Expr::Cast { data_type, expr, .. } => {
+                return casts::adapt(expr, data_type).map_or(Break("this cast"), Continue);
+            }
+            _ => return rows::adapt(expression),
         }
         Continue(())
     }
 }
 
-/// The text of a literal number, with its sign.
-fn number_in(expression: &Expr) -> Option<String> {
-    match expression {
-        Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
-            Some(text.replace('_', ""))
-        }
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
-            let number = number_in(expr)?;
-            Some(number.strip_prefix('-').map_or_else(|| format!("-{number}"), str::to_owned))
-        }
-        Expr::Nested(expr) | Expr::UnaryOp { op: UnaryOperator::Plus, expr } => number_in(expr),
-        _ => None,
-    }
+fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let pairs = [(NotEq, Eq), (Lt, GtEq), (LtEq, Gt), (Gt, LtEq), (GtEq, Lt)];
+    pairs.into_iter().find(|(of, _)| of == comparison).map(|(_, opposite)| opposite)
 }
 
-fn is_large_integer(number: &str) -> bool {
-    !number.contains(['.', 'e', 'E'])
-        && number.parse::<i64>().is_err()
-        && number.parse::<u64>().is_err()
+fn parse(expression: &str) -> Option<Expr> {
+    Parser::new(&PostgreSqlDialect {}).try_with_sql(expression).ok()?.parse_expr().ok()
 }
 
-/// Lets a cast read a number from its text, where DataFusion would round it to a float first.
-fn cast_from_text(value: &mut Expr, to: &DataType) {
-    let is_decimal = matches!(to, DataType::Numeric(_) | DataType::Decimal(_));
-    let is_inexact = |it: &String| is_large_integer(it) || is_decimal;
-    match value {
-        Expr::Nested(inner) => cast_from_text(inner, to),
-        Expr::Array(array)
-            if let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = to
-                && array.elem.iter().any(|it| number_in(it).is_some()) =>
-        {
-            array.elem.iter_mut().for_each(|it| *it = cast(it.clone(), (**element).clone()));
-        }
-        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } if is_decimal => {
-            *op = BinaryOperator::LongArrow;
-        }
-        _ => {
-            if let Some(text) = number_in(value).filter(is_inexact) {
-                *value = Expr::value(Value::SingleQuotedString(text));
-            }
-        }
-    }
-}
-
-pub(crate) fn cast(value: Expr, data_type: DataType) -> Expr {
-    Expr::Cast { kind: CastKind::Cast, expr: value.into(), data_type, array: false, format: None }
-}
-
-fn is_json_field(value: &Expr) -> bool {
-    match value {
-        Expr::Nested(inner) => is_json_field(inner),
-        other => matches!(other, Expr::BinaryOp { op: BinaryOperator::Arrow, .. }),
-    }
-}
-
-fn adapt_cast(value: &mut Expr, to: &mut DataType) {
-    match (&*to, value) {
-        // DataFusion's has only 32 bits.
-        (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
-        (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
-        // `->` reads numbers only for the larger integers, and would give NULL.
-        (DataType::SmallInt(_) | DataType::Int2(_) | DataType::TinyInt(_), value)
-            if is_json_field(value) =>
-        {
-            *value = cast(value.clone(), DataType::BigInt(None));
-        }
-        (DataType::Bytea, Expr::Value(literal)) => {
-            if let Value::SingleQuotedString(text) = &literal.value
-                && let Some(digits) = text.strip_prefix("\\x")
-            {
-                literal.value = Value::HexStringLiteral(digits.to_owned());
+fn repeat_casts(body: &mut SetExpr) {
+    match body {
+        SetExpr::Query(inner) => repeat_casts(&mut inner.body),
+        SetExpr::Select(select) => {
+            for item in &mut select.projection {
+                if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+                {
+                    repeat_cast(expr);
+                }
             }
         }
         _ => {}
@@ -208,6 +177,9 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
             adapt_body(right)?;
         }
         SetExpr::Select(select) => name_calls(&mut select.projection),
+        SetExpr::Values(values) => {
+            values.rows.iter_mut().flat_map(|row| &mut row.content).for_each(repeat_cast);
+        }
         _ => {}
     }
     Continue(())

@@ -6,6 +6,7 @@
 //! proves that time limits and cancellation work.
 
 mod answer;
+mod arguments;
 mod conditions;
 mod dialect;
 mod error;

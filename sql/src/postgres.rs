@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::common::ParamValues;
+use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
@@ -38,9 +40,9 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage};
 use tokio::net::UnixStream;
 
 use crate::error::explain;
-use crate::lock;
-use crate::session::Session;
+use crate::session::{Analysed, Session};
 use crate::settings::SERVER_VERSION;
+use crate::{arguments, lock};
 
 pub(crate) async fn serve(
     session: Session,
@@ -67,9 +69,20 @@ struct Connection {
 struct Prepared {
     parsed: ast::Statement,
     plan: Option<LogicalPlan>,
+    reuse: Reuse,
     parameters: Vec<Type>,
     /// The columns of the plan, as the client is told.
     columns: SchemaRef,
+}
+
+/// How much of a plan serves all its executions.
+#[derive(Clone, Debug)]
+enum Reuse {
+    /// It has no parameters.
+    Analysis(Analysed),
+    Plan,
+    /// It depends on the digits of a numeric parameter, or may depend on the time.
+    Nothing,
 }
 
 fn to_client(severity: &str, error: DataFusionError) -> PgWireError {
@@ -94,7 +107,13 @@ impl Connection {
     ) -> PgWireResult<Prepared> {
         if commands::is_command(&parsed) {
             let columns = Schema::empty().into();
-            return Ok(Prepared { parsed, plan: None, parameters: Vec::new(), columns });
+            return Ok(Prepared {
+                parsed,
+                plan: None,
+                reuse: Reuse::Nothing,
+                parameters: Vec::new(),
+                columns,
+            });
         }
         let declared = types::complete(&parsed, declared);
         let plan = self
@@ -102,7 +121,6 @@ impl Connection {
             .plan(types::declare(parsed.clone(), &declared, &[]))
             .await
             .map_err(failed)?;
-        let columns = types::described(&*self.session.columns(&plan).await);
         let mut parameters = self
             .types
             .get_parameter_types(&(String::new(), Some((parsed.clone(), plan.clone()))))?;
@@ -110,17 +128,49 @@ impl Connection {
             *of = declared.as_ref().unwrap_or(of).clone();
         }
         parameters.iter_mut().filter(|of| **of == Type::UNKNOWN).for_each(|of| *of = Type::TEXT);
-        Ok(Prepared { parsed, plan: Some(plan), parameters, columns })
+        let analysed = self.session.analyse(plan.clone()).await;
+        let columns = analysed.as_ref().map_or(plan.schema(), Analysed::columns);
+        let columns = types::described(columns);
+        let reuse =
+            if parameters.contains(&Type::NUMERIC) || !arguments::computed(&parsed).is_empty() {
+                Reuse::Nothing
+            } else if parameters.is_empty() {
+                Reuse::Analysis(analysed.map_err(failed)?)
+            } else {
+                Reuse::Plan
+            };
+        Ok(Prepared { parsed, plan: Some(plan), reuse, parameters, columns })
+    }
+
+    /// The plan with these values for its parameters. `None` for a command.
+    async fn bind(
+        &self,
+        prepared: &Prepared,
+        values: Vec<ScalarAndMetadata>,
+    ) -> Result<Option<Analysed>, DataFusionError> {
+        let plan = match (&prepared.plan, &prepared.reuse) {
+            (None, _) => return Ok(None),
+            (_, Reuse::Analysis(plan)) => return Ok(Some(plan.clone())),
+            (Some(plan), Reuse::Plan) => plan.clone(),
+            (_, Reuse::Nothing) => {
+                let declared: Vec<_> = prepared.parameters.iter().cloned().map(Some).collect();
+                self.session
+                    .plan(types::declare(prepared.parsed.clone(), &declared, &values))
+                    .await?
+            }
+        };
+        let bound = plan.replace_params_with_values(&ParamValues::List(values))?;
+        self.session.analyse(bound).await.map(Some)
     }
 
     async fn execute(
         &self,
         prepared: &Prepared,
-        bound: Option<&LogicalPlan>,
+        values: Vec<ScalarAndMetadata>,
         format: &Format,
     ) -> PgWireResult<Response> {
         let fields = Arc::new(self.get_result_schema(prepared, Some(format))?);
-        let Some(plan) = bound else {
+        let Some(plan) = self.bind(prepared, values).await.map_err(failed)? else {
             return commands::run(&prepared.parsed, &mut lock(&self.session.settings), fields);
         };
         let (options, notices) = (lock(&self.session.settings).options, self.notices.clone());
@@ -253,8 +303,7 @@ impl SimpleQueryHandler for Connection {
         }
         for parsed in statements {
             let prepared = self.prepare(parsed, &[]).await?;
-            let response =
-                self.execute(&prepared, prepared.plan.as_ref(), &Format::UnifiedText).await?;
+            let response = self.execute(&prepared, Vec::new(), &Format::UnifiedText).await?;
             self.respond(client, response, true).await?;
         }
         Ok(Vec::new())

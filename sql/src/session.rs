@@ -30,7 +30,7 @@ use crate::settings::{Options, Settings};
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{dialect, exact, functions, gaps, json, subqueries};
+use crate::{arguments, dialect, exact, functions, gaps, json, subqueries};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -56,6 +56,16 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     json::register(&context);
     exact::register(&context);
     Ok(context)
+}
+
+/// A plan with its true types. Before, a `UNION` or `CASE` claims the type of its first branch.
+#[derive(Clone, Debug)]
+pub(crate) struct Analysed(LogicalPlan);
+
+impl Analysed {
+    pub(crate) fn columns(&self) -> &DFSchemaRef {
+        self.0.schema()
+    }
 }
 
 pub(crate) struct Session {
@@ -109,7 +119,10 @@ impl Session {
         if !only_reads(&statement) {
             return refuse();
         }
-        let state = self.state.lock().await;
+        let mut state = self.state.lock().await;
+        // Otherwise `now()` in an argument would be the start of the previous query.
+        state.mark_start_execution();
+        arguments::check(&statement, &state)?;
         let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
         let reads = SQLOptions::new()
             .with_allow_ddl(false)
@@ -121,19 +134,20 @@ impl Session {
         }
     }
 
-    /// The columns of a plan. Until it is analysed, a `UNION` or `CASE` claims the type of its first branch.
-    pub(crate) async fn columns(&self, plan: &LogicalPlan) -> DFSchemaRef {
+    /// May fail for parameters without values.
+    pub(crate) async fn analyse(&self, plan: LogicalPlan) -> Result<Analysed> {
+        if matches!(plan, LogicalPlan::Explain(_)) {
+            // DataFusion analyses it together with its explanation.
+            return Ok(Analysed(plan));
+        }
         let state = self.state.lock().await;
-        let analysed =
-            state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {});
-        // Parameters without values may fail here. Other errors return when the plan runs.
-        analysed.as_ref().unwrap_or(plan).schema().clone()
+        state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {}).map(Analysed)
     }
 
     /// Starts a plan whose parameters have their values.
     pub(crate) async fn run(
         &self,
-        plan: &LogicalPlan,
+        Analysed(plan): Analysed,
         options: Options,
     ) -> Result<(Arc<Statement>, Batches)> {
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
@@ -141,7 +155,14 @@ impl Session {
         let mut state = self.state.lock().await;
         state.mark_start_execution();
         state.config_mut().set_extension(Arc::new(Arc::downgrade(&statement)));
-        let plan = statement.guard(state.create_physical_plan(plan)).await?;
+        let optimise = async {
+            let plan = match plan {
+                LogicalPlan::Explain(_) => state.optimize(&plan)?,
+                _ => state.optimizer().optimize(plan, &*state, |_, _| {})?,
+            };
+            state.query_planner().create_physical_plan(&plan, &*state).await
+        };
+        let plan = statement.guard(optimise).await?;
         let start = (statement.clone(), execute_stream(plan, self.task.clone())?);
         let batches = try_unfold(start, async |(statement, mut batches)| {
             let batch = statement.guard(batches.try_next()).await?;

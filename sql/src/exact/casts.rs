@@ -1,15 +1,30 @@
 //! The casts that DataFusion adds to give operands a common type. Unlike those of a user, they must not round.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRewriter};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast, lit};
+use datafusion::functions::math::expr_fn::round;
+use datafusion::logical_expr::expr::WindowFunctionParams;
+use datafusion::logical_expr::{
+    Case, Cast, Expr, ExprSchemable, TryCast, WindowFrameBound, cast, lit,
+};
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 use net_sql_wire::ErrorKind;
 
-use super::Rewritten;
-use super::functions::Check;
+use super::functions::{Check, fitting};
+use super::kernels::ensure_fits;
+use super::{Rewritten, holds};
 use crate::error::{fail, refuse};
+use crate::numeric;
+
+/// Arrow converts a numeric with this many decimals to a float that may not be the nearest.
+const MAX_FLOAT_DECIMALS: i8 = 15;
+
+/// Whether the digits of a value are unknown until it is cast.
+fn may_round(from: &DataType, to: &DataType) -> bool {
+    holds(to, DataType::is_decimal) && holds(from, |it| it.is_string() || it.is_floating())
+}
 
 /// Runs before DataFusion adds its casts.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
@@ -18,41 +33,80 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         true if value.as_literal().is_none() => Ok(Transformed::yes(cast(value, DataType::Int64))),
         _ => Ok(Transformed::no(value)),
     };
-    let is_changed = match &mut expression {
+    match &mut expression {
         Expr::BinaryExpr(both) if both.op.is_numerical_operators() => {
-            return expression.map_children(sign);
+            let types = [both.left.get_type(inputs)?, both.right.get_type(inputs)?];
+            let is_exact = types.iter().any(DataType::is_decimal);
+            return expression
+                .map_children(|it| if is_exact { Ok(as_numeric(it)) } else { sign(it) });
         }
         Expr::Negative(_) => return expression.map_children(sign),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
-            if field.data_type().is_decimal() && expr.get_type(inputs)?.is_string() =>
+            if holds(field.data_type(), DataType::is_numeric) =>
         {
-            // The mark of a user's cast.
-            **expr = Check::Digits.of([(**expr).clone()]);
-            true
+            let (from, to) = (expr.get_type(inputs)?, field.data_type());
+            if may_round(&from, to) {
+                // The mark of a user's cast.
+                **expr = Check::Digits.of([(**expr).clone()]);
+            } else if to.is_integer() && (from.is_floating() || from.is_decimal()) {
+                **expr = round(vec![(**expr).clone()]);
+            } else {
+                return Ok(Transformed::no(expression));
+            }
         }
-        Expr::Case(case) => read_texts(case, inputs)?,
-        _ => false,
-    };
-    Ok(Transformed::new_transformed(expression, is_changed))
+        Expr::Case(case) => {
+            read_texts(case, inputs)?;
+            // Until then it claims the type of its first branch, and the rules for its parents need the true one.
+            return TypeCoercionRewriter::new(inputs).f_up(expression);
+        }
+        Expr::WindowFunction(call) => {
+            check_distances(&call.params, inputs)?;
+            return Ok(Transformed::no(expression));
+        }
+        _ => return Ok(Transformed::no(expression)),
+    }
+    Ok(Transformed::yes(expression))
+}
+
+/// Reads a literal such as 1.19 as a numeric. As a float it would make the numeric beside it a float too.
+fn as_numeric(value: Expr) -> Transformed<Expr> {
+    match value.as_literal() {
+        Some(ScalarValue::Float64(Some(float)))
+            if let Ok(exact @ ScalarValue::Decimal128(..)) = numeric::parse(&float.to_string()) =>
+        {
+            Transformed::yes(lit(exact))
+        }
+        _ => Transformed::no(value),
+    }
+}
+
+/// The distances of a `RANGE` are texts, which DataFusion casts to the type of the order.
+fn check_distances(window: &WindowFunctionParams, inputs: &DFSchema) -> Result<()> {
+    use WindowFrameBound::{Following, Preceding};
+    for bound in [&window.window_frame.start_bound, &window.window_frame.end_bound] {
+        if let (Preceding(distance) | Following(distance), [key]) = (bound, &window.order_by[..])
+            && distance.data_type().is_string()
+        {
+            ensure_fits(&distance.to_array()?, &key.expr.get_type(inputs)?)?;
+        }
+    }
+    Ok(())
 }
 
 /// Reads constant texts among numbers as numbers. DataFusion would turn the numbers into texts.
-fn read_texts(
-    Case { when_then_expr, else_expr, .. }: &mut Case,
-    inputs: &DFSchema,
-) -> Result<bool> {
+fn read_texts(Case { when_then_expr, else_expr, .. }: &mut Case, inputs: &DFSchema) -> Result<()> {
     let (mut texts, mut number) = (Vec::new(), None);
     for result in when_then_expr.iter_mut().map(|(_, result)| result).chain(else_expr) {
         match result.get_type(inputs)? {
             of if of.is_numeric() => number = Some(of),
-            of if of.is_string() && result.any_column_refs() => return Ok(false),
+            of if of.is_string() && result.any_column_refs() => return Ok(()),
             of if of.is_string() => texts.push(result),
             _ => {}
         }
     }
-    let Some(number) = number.filter(|_| !texts.is_empty()) else { return Ok(false) };
+    let Some(number) = number else { return Ok(()) };
     texts.into_iter().for_each(|text| **text = cast((**text).clone(), number.clone()));
-    Ok(true)
+    Ok(())
 }
 
 /// Runs after DataFusion has added its casts.
@@ -69,17 +123,23 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         _ => return Ok(Transformed::no(expression)),
     };
     let from = value.get_type(inputs)?;
-    match *to {
+    match to {
         // It would take one kind of JSON value, and give NULL for the others.
         _ if matches!(from, DataType::Union(..)) => {
             return refuse("a cast of the result of -> at this place. Use ->>");
         }
-        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale)
-            if from.is_string() || from.is_floating() =>
-        {
-            if from.is_string() && !Check::Digits.is(value) {
-                *value = Check::Decimals.of([value.clone(), lit(scale)]);
+        _ if may_round(&from, to) => {
+            // A computed float has no more reliable digits than the cast keeps.
+            let is_computed = from.is_floating() && value.as_literal().is_none();
+            if !Check::Digits.is(value) && !is_computed {
+                ensure_flat(to)?;
+                *value = fitting(value.clone(), to)?;
             }
+            if to.is_decimal() {
+                *value = Check::Plain.of([value.clone()]);
+            }
+        }
+        DataType::Float64 if matches!(from, DataType::Decimal256(_, MAX_FLOAT_DECIMALS..)) => {
             *value = Check::Plain.of([value.clone()]);
         }
         // The optimiser would drop this cast from a comparison, although it changes values.
@@ -89,6 +149,14 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         _ => return Ok(Transformed::no(expression)),
     }
     Ok(Transformed::yes(expression))
+}
+
+fn ensure_flat(to: &DataType) -> Result<()> {
+    match to {
+        DataType::List(element) if element.data_type().is_decimal() => Ok(()),
+        _ if to.is_decimal() => Ok(()),
+        _ => refuse("a text or float beside a numeric within a row or nested array. Cast it"),
+    }
 }
 
 /// `lag` and `lead` cast their default to the type of their values.

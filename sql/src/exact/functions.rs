@@ -1,31 +1,21 @@
 //! The functions that take the place of inexact operations.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
+use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Int64Type, IntervalMonthDayNano,
-    IntervalMonthDayNanoType, IntervalUnit,
-};
-use datafusion::arrow::error::ArrowError;
-use datafusion::arrow::temporal_conversions::NANOSECONDS_IN_DAY;
-use datafusion::arrow::util::display::FormatOptions;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility, create_udf,
+    Signature, Volatility, create_udf, lit,
 };
 use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
+use super::kernels::{self, INTERVAL, Kernel, STRICT};
 use crate::error::{fail, wrap};
-
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
-const STRICT: CastOptions = CastOptions { safe: false, format_options: FormatOptions::new() };
 
 fn overflow(of: &DataType) -> DataFusionError {
     let advice = match of {
@@ -48,25 +38,43 @@ pub(super) enum Check {
     Negate,
     /// Passes a value on, unless it is a decimal with more digits than its type, or a time cut to its range.
     Digits,
-    /// Passes a text on, unless it has more decimals than the second operand says.
-    Decimals,
+    /// Passes a value on, unless a cast to the type of the second operand would round it.
+    Fits,
+    /// Passes the result of `date_bin` on, unless it is `NULL` and its operands, which follow, are not.
+    Bin,
+    /// `NULL` for a list that holds one, and otherwise false.
+    Unknown,
     /// Writes a float or a text as a number without an exponent. A float gets its shortest form: 8.03, not 8.0299.
     Plain,
     /// Splits a duration into days and a rest, as PostgreSQL does.
     Days,
     /// Gives intervals of the same length the same form. A month has 30 days.
     Length,
+    /// Turns the whole years of an interval into 365.25 days each.
+    Years,
+    /// The part of an interval that is shorter than a minute.
+    Nanoseconds,
     /// Passes its first operand on. A random second one hides from the optimiser that it is constant or sorted.
     Opaque,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 10] = {
-        use Check::{
-            Add, Days, Decimals, Digits, Length, Multiply, Negate, Opaque, Plain, Subtract,
-        };
-        [Add, Subtract, Multiply, Negate, Digits, Decimals, Plain, Days, Length, Opaque]
-    };
+    pub(super) const ALL: [Self; 14] = [
+        Self::Add,
+        Self::Subtract,
+        Self::Multiply,
+        Self::Negate,
+        Self::Digits,
+        Self::Fits,
+        Self::Bin,
+        Self::Unknown,
+        Self::Plain,
+        Self::Days,
+        Self::Length,
+        Self::Years,
+        Self::Nanoseconds,
+        Self::Opaque,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -75,7 +83,11 @@ impl Check {
             Self::Multiply => "checked_multiply",
             Self::Negate => "checked_negate",
             Self::Digits => "checked_digits",
-            Self::Decimals => "checked_decimals",
+            Self::Fits => "checked_fit",
+            Self::Bin => "checked_bin",
+            Self::Unknown => "null_if_any_null",
+            Self::Years => "years_as_days",
+            Self::Nanoseconds => "interval_nanoseconds",
             Self::Plain => "checked_plain",
             Self::Days => "checked_days",
             Self::Length => "checked_length",
@@ -97,13 +109,7 @@ impl Check {
     }
 
     pub(super) fn function(self) -> ScalarUDF {
-        let operands = if self.operator().is_some() || matches!(self, Self::Decimals | Self::Opaque)
-        {
-            2
-        } else {
-            1
-        };
-        Checked(self, Signature::any(operands, Volatility::Immutable)).into()
+        Checked(self, Signature::variadic_any(Volatility::Immutable)).into()
     }
 
     pub(super) fn of(self, operands: impl Into<Vec<Expr>>) -> Expr {
@@ -113,6 +119,11 @@ impl Check {
     pub(super) fn is(self, expression: &Expr) -> bool {
         matches!(expression, Expr::ScalarFunction(call) if call.name() == self.name())
     }
+}
+
+/// The value, or an error if a cast to the type would round it.
+pub(super) fn fitting(value: Expr, to: &DataType) -> Result<Expr> {
+    Ok(Check::Fits.of([value, lit(ScalarValue::try_from(to)?)]))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -133,10 +144,16 @@ impl ScalarUDFImpl for Checked {
 
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
         let Some(first) = call.arg_fields.first() else { return internal_err!("no operand") };
-        let is_nullable = call.arg_fields.iter().any(|field| field.is_nullable());
+        let is_nullable = match self.0 {
+            Check::Fits => first.is_nullable(),
+            Check::Unknown => true,
+            _ => call.arg_fields.iter().any(|field| field.is_nullable()),
+        };
         let of = match self.0 {
             Check::Plain => DataType::Utf8,
-            Check::Days | Check::Length => INTERVAL,
+            Check::Unknown => DataType::Boolean,
+            Check::Nanoseconds => DataType::Int64,
+            Check::Days | Check::Length | Check::Years => INTERVAL,
             _ => first.data_type().clone(),
         };
         Ok(Field::new(self.name(), of, is_nullable).into())
@@ -151,100 +168,31 @@ impl ScalarUDFImpl for Checked {
             (Check::Subtract, [left, right]) => apply(left, right, numeric::sub),
             (Check::Multiply, [left, right]) => apply(left, right, numeric::mul),
             (Check::Negate, [value]) => unary(value, |array| numeric::neg(array)),
-            (Check::Digits, [value]) => unary(value, check_digits),
-            (Check::Days, [value]) => unary(value, split_days),
+            (Check::Digits, [value]) => unary(value, kernels::check_digits),
+            (Check::Days, [value]) => unary(value, kernels::split_days),
             (Check::Opaque, [value, _]) => Ok(value.clone()),
-            (Check::Plain, [value]) => unary(value, plain),
-            (Check::Length, [value]) => unary(value, normalize),
-            (Check::Decimals, [text, ColumnarValue::Scalar(ScalarValue::Int8(Some(most)))]) => {
-                return check_decimals(&text.to_array(call.number_rows)?, *most)
-                    .map(|()| text.clone());
+            (Check::Plain, [value]) => unary(value, kernels::plain),
+            (Check::Length, [value]) => unary(value, kernels::normalize),
+            (Check::Years, [value]) => unary(value, kernels::years_as_days),
+            (Check::Nanoseconds, [value]) => unary(value, kernels::nanoseconds),
+            (Check::Unknown, [list]) => unary(list, kernels::unknown),
+            (Check::Fits, [value, like]) => {
+                kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
+                Ok(value.clone())
+            }
+            (Check::Bin, all @ [bins, ..]) => {
+                let arrays = ColumnarValue::values_to_arrays(all)?;
+                if kernels::is_lost(&arrays[0], &arrays[1..]) {
+                    let text =
+                        "date_bin has overflowed. Choose an origin within 292 years of each time";
+                    return fail(ErrorKind::Invalid, text);
+                }
+                Ok(bins.clone())
             }
             _ => return internal_err!("wrong operands"),
         };
         result.map_err(|_| overflow(call.return_type()))
     }
-}
-
-type Kernel = fn(&ArrayRef) -> Result<ArrayRef, ArrowError>;
-
-fn check_digits(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    match *array.data_type() {
-        DataType::Decimal128(digits, _) => {
-            array.as_primitive::<Decimal128Type>().validate_decimal_precision(digits)?;
-        }
-        DataType::Decimal256(digits, _) => {
-            array.as_primitive::<Decimal256Type>().validate_decimal_precision(digits)?;
-        }
-        // A cast from a float stops at the ends of the range.
-        DataType::Timestamp(..) => {
-            let ticks = cast_with_options(array, &DataType::Int64, &STRICT)?;
-            let mut ticks = ticks.as_primitive::<Int64Type>().iter().flatten();
-            if ticks.any(|tick| tick == i64::MIN || tick == i64::MAX) {
-                return Err(ArrowError::ArithmeticOverflow("time".into()));
-            }
-        }
-        _ => {}
-    }
-    Ok(array.clone())
-}
-
-fn check_decimals(texts: &ArrayRef, most: i8) -> Result<()> {
-    let texts = cast_with_options(texts, &DataType::Utf8, &STRICT)?;
-    for text in texts.as_string::<i32>().iter().flatten() {
-        if let ScalarValue::Decimal128(.., scale) | ScalarValue::Decimal256(.., scale) =
-            crate::numeric::parse(text)?
-            && scale > most
-        {
-            let text = format!(
-                "'{text}' has more decimals than the numeric beside it. Cast it to a wider numeric"
-            );
-            return fail(ErrorKind::Invalid, text);
-        }
-    }
-    Ok(())
-}
-
-fn plain(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let texts = cast_with_options(array, &DataType::Utf8, &STRICT)?;
-    // A float with more than 76 decimals is no numeric, but it can be rounded to one.
-    let expand =
-        |text: &str| match crate::numeric::parse(text).and_then(|it| it.cast_to(&DataType::Utf8)) {
-            Ok(number) => number.to_string(),
-            Err(_) => text.parse::<f64>().map_or(text.to_owned(), |float| float.to_string()),
-        };
-    let texts = texts.as_string::<i32>().iter().map(|text| {
-        text.map(
-            |text| if text.contains(['e', 'E']) { Cow::Owned(expand(text)) } else { text.into() },
-        )
-    });
-    Ok(Arc::new(texts.collect::<StringArray>()))
-}
-
-fn normalize(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let intervals = cast_with_options(array, &INTERVAL, &STRICT)?;
-    let normalize = |IntervalMonthDayNano { months, days, nanoseconds }| {
-        let days =
-            30 * i64::from(months) + i64::from(days) + nanoseconds.div_euclid(NANOSECONDS_IN_DAY);
-        let days = days.try_into().map_err(|_| ArrowError::ArithmeticOverflow("days".into()))?;
-        Ok::<_, ArrowError>(IntervalMonthDayNano::new(
-            0,
-            days,
-            nanoseconds.rem_euclid(NANOSECONDS_IN_DAY),
-        ))
-    };
-    let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
-    Ok(Arc::new(intervals.try_unary::<_, IntervalMonthDayNanoType, _>(normalize)?))
-}
-
-fn split_days(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let whole = cast_with_options(array, &INTERVAL, &STRICT)?;
-    let split = |IntervalMonthDayNano { nanoseconds, .. }| {
-        let days = (nanoseconds / NANOSECONDS_IN_DAY) as i32;
-        IntervalMonthDayNano::new(0, days, nanoseconds % NANOSECONDS_IN_DAY)
-    };
-    let whole = whole.as_primitive::<IntervalMonthDayNanoType>();
-    Ok(Arc::new(whole.unary::<_, IntervalMonthDayNanoType>(split)))
 }
 
 /// A cast whose error names the overflow.

@@ -58,6 +58,8 @@ fn widen_call(mut call: Expr, inputs: &DFSchema) -> Result<Transformed<Expr>> {
         | DataType::Decimal128(digits, scale)
         | DataType::Decimal256(digits, scale) => {
             let bounded = DataType::Decimal256(digits.min(MAX_ADDEND_DIGITS), scale);
+            // DataFusion cuts off an average. With one more decimal, the step that narrows it rounds.
+            let scale = scale + i8::from(name == "avg");
             cast(
                 cast(addend.clone(), bounded),
                 DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale),

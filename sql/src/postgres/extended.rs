@@ -111,16 +111,8 @@ impl ExtendedQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let prepared = &portal.statement.statement;
-        let (mut plan, values) = (prepared.plan.clone(), values(portal)?);
-        if plan.is_some() && prepared.parameters.contains(&Type::NUMERIC) {
-            let declared: Vec<_> = prepared.parameters.iter().cloned().map(Some).collect();
-            let statement = types::declare(prepared.parsed.clone(), &declared, &values);
-            plan = Some(self.session.plan(statement).await.map_err(failed)?);
-        }
-        let bound = plan.map(|plan| plan.replace_params_with_values(&ParamValues::List(values)));
-        let bound = bound.transpose().map_err(failed)?;
-        self.execute(prepared, bound.as_ref(), &portal.result_column_format).await
+        self.execute(&portal.statement.statement, values(portal)?, &portal.result_column_format)
+            .await
     }
 }
 

@@ -96,6 +96,7 @@ pub(super) fn declare(
     let _ = visit_expressions_mut(&mut statement, |expression| {
         if let Some(data_type) = type_of(expression) {
             *expression = gaps::cast(expression.clone(), data_type);
+            gaps::repeat_cast(expression);
         }
         ControlFlow::<()>::Continue(())
     });
@@ -112,17 +113,23 @@ pub(super) fn numeric_parameter(bytes: &[u8], format: FieldFormat) -> Result<Sca
     }
 }
 
+fn announced(of: &DataType) -> DataType {
+    match of {
+        DataType::Null => DataType::Utf8,
+        DataType::UInt64 => DataType::Int64,
+        DataType::List(element) if element.data_type().is_decimal() => {
+            DataType::new_list(announced(element.data_type()), true)
+        }
+        // Clients are told no digits.
+        of if of.is_decimal() => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
+        other => other.clone(),
+    }
+}
+
 /// Columns in types that PostgreSQL would give.
 pub(super) fn described(columns: &DFSchema) -> SchemaRef {
     let fields = columns.fields().iter().map(|field| {
-        let of = match field.data_type() {
-            DataType::Null => DataType::Utf8,
-            DataType::UInt64 => DataType::Int64,
-            // Clients are told no digits.
-            of if of.is_decimal() => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
-            other => other.clone(),
-        };
-        (**field).clone().with_data_type(of).with_nullable(true)
+        (**field).clone().with_data_type(announced(field.data_type())).with_nullable(true)
     });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }

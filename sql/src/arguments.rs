@@ -1,0 +1,71 @@
+//! The arguments of a function in `FROM`. DataFusion computes them while it plans, so `exact` does not see them.
+
+use std::ops::ControlFlow;
+
+use datafusion::common::DFSchema;
+use datafusion::error::Result;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Operator, binary_expr};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::sql::sqlparser::ast::{
+    Expr, ExprWithAlias, FunctionArg, FunctionArgExpr, Statement, TableFactor, Visit, Visitor,
+};
+
+use crate::error::refuse;
+
+/// The arguments that are no literals. They may depend on the time of planning.
+pub(crate) fn computed(statement: &Statement) -> Vec<Expr> {
+    let mut found = Computed(Vec::new());
+    let _ = statement.visit(&mut found);
+    found.0
+}
+
+struct Computed(Vec<Expr>);
+
+impl Visitor for Computed {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        let arguments = match table {
+            TableFactor::Table { args: Some(list), .. } => &list.args[..],
+            TableFactor::Function { args, .. } => args,
+            _ => &[],
+        };
+        for argument in arguments {
+            if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
+            | FunctionArg::Named { arg: FunctionArgExpr::Expr(value), .. } = argument
+                && !matches!(value, Expr::Value(_))
+            {
+                self.0.push(value.clone());
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Refuses an argument whose value would be another one in a `SELECT`.
+pub(crate) fn check(statement: &Statement, state: &SessionState) -> Result<()> {
+    for expr in computed(statement) {
+        let context = SimplifyContext::builder()
+            .with_config_options(state.config_options().clone())
+            .with_query_execution_start_time(state.execution_props().query_execution_start_time);
+        let (simplifier, none) = (ExprSimplifier::new(context.build()), DFSchema::empty());
+        let planned =
+            state.create_logical_expr_from_sql_expr(ExprWithAlias { expr, alias: None }, &none);
+        // The planner explains arguments that are no constants.
+        let Ok(value) = planned else { continue };
+        let early = simplifier.simplify(simplifier.coerce(value.clone(), &none)?)?;
+        if early.as_literal().is_none() {
+            continue;
+        }
+        let differs = binary_expr(value, Operator::IsDistinctFrom, early);
+        let test = state.optimize(&LogicalPlanBuilder::empty(true).filter(differs)?.build()?)?;
+        if !matches!(test, LogicalPlan::EmptyRelation(rows) if !rows.produce_one_row) {
+            return refuse(
+                "an argument in FROM that overflows, is rounded, or adds hours to a date. Write its value, or cast the date to timestamp",
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,40 @@
+//! `ANY` and `ALL` of an array.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::Transformed;
+use datafusion::functions_nested::expr_fn::array_empty;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+
+use super::Rewritten;
+use super::functions::Check;
+use crate::error::refuse;
+
+/// Runs before DataFusion adds its casts.
+pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    match &expression {
+        // `= ANY` is NULL if only a NULL in the list could match, and false for an empty list. For a constant
+        // list the optimiser removes both additions, so that the condition still narrows a scan.
+        Expr::ScalarFunction(call)
+            if let ("array_has", [list, _]) = (call.name(), &call.args[..])
+                && matches!(list.get_type(inputs)?, DataType::List(_)) =>
+        {
+            let (unknown, is_empty) =
+                (Check::Unknown.of([list.clone()]), array_empty(list.clone()));
+            return Ok(Transformed::yes(expression.or(unknown).and(!is_empty)));
+        }
+        // The other operators compare with the least or greatest element, and '10' is less than '9'.
+        Expr::BinaryExpr(both) => {
+            for (end, other) in [(&both.left, &both.right), (&both.right, &both.left)] {
+                if matches!(&**end, Expr::ScalarFunction(it) if matches!(it.name(), "array_min" | "array_max"))
+                    && end.get_type(inputs)?.is_string()
+                    && !matches!(other.get_type(inputs)?, of if of.is_string() || of.is_null())
+                {
+                    return refuse("this ANY or ALL of texts beside another type. Cast the array");
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(Transformed::no(expression))
+}

@@ -1,0 +1,114 @@
+//! The casts that a user writes.
+
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr,
+    TypedString, UnaryOperator, Value, ValueWithSpan,
+};
+
+use super::parse;
+
+/// The text of a literal number, with its sign.
+pub(super) fn number_in(expression: &Expr) -> Option<String> {
+    match expression {
+        Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
+            Some(text.replace('_', ""))
+        }
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
+            let number = number_in(expr)?;
+            Some(number.strip_prefix('-').map_or_else(|| format!("-{number}"), str::to_owned))
+        }
+        Expr::Nested(expr) | Expr::UnaryOp { op: UnaryOperator::Plus, expr } => number_in(expr),
+        _ => None,
+    }
+}
+
+pub(super) fn is_large_integer(number: &str) -> bool {
+    !number.contains(['.', 'e', 'E'])
+        && number.parse::<i64>().is_err()
+        && number.parse::<u64>().is_err()
+}
+
+/// Lets a cast read a number from its text, where DataFusion would round it to a float first.
+pub(super) fn cast_from_text(value: &mut Expr, to: &DataType) {
+    let is_decimal = matches!(to, DataType::Numeric(_) | DataType::Decimal(_));
+    let is_inexact = |it: &String| is_large_integer(it) || is_decimal;
+    match value {
+        Expr::Nested(inner) => cast_from_text(inner, to),
+        Expr::Array(array)
+            if let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = to
+                && array.elem.iter().any(|it| number_in(it).is_some()) =>
+        {
+            array.elem.iter_mut().for_each(|it| *it = cast(it.clone(), (**element).clone()));
+        }
+        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } if is_decimal => {
+            *op = BinaryOperator::LongArrow;
+        }
+        _ => {
+            if let Some(text) = number_in(value).filter(is_inexact) {
+                *value = Expr::value(Value::SingleQuotedString(text));
+            }
+        }
+    }
+}
+
+pub(crate) fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: value.into(), data_type, array: false, format: None }
+}
+
+fn is_json_field(value: &Expr) -> bool {
+    match value {
+        Expr::Nested(inner) => is_json_field(inner),
+        other => matches!(other, Expr::BinaryOp { op: BinaryOperator::Arrow, .. }),
+    }
+}
+
+pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
+    match (&*to, value) {
+        // DataFusion's has only 32 bits.
+        (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
+        (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
+        // `->` reads numbers only for the larger integers, and would give NULL.
+        (DataType::SmallInt(_) | DataType::Int2(_) | DataType::TinyInt(_), value)
+            if is_json_field(value) =>
+        {
+            *value = cast(value.clone(), DataType::BigInt(None));
+        }
+        (DataType::Bytea, Expr::Value(literal)) => {
+            if let Value::SingleQuotedString(text) = &literal.value
+                && let Some(digits) = text.strip_prefix("\\x")
+            {
+                literal.value = Value::HexStringLiteral(digits.to_owned());
+            }
+        }
+        // DataFusion ignores the length.
+        (
+            DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
+            | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })),
+            value,
+        ) => *value = parse(&format!("left(({value})::text, {length})"))?,
+        (DataType::Char(None), value) => *value = parse(&format!("left(({value})::text, 1)"))?,
+        // DataFusion cuts off the fraction.
+        (&DataType::Timestamp(Some(decimals @ (0 | 3)), zone), value) => {
+            let (unit, time) = (
+                if decimals == 0 { "second" } else { "millisecond" },
+                DataType::Timestamp(Some(6), zone),
+            );
+            *value =
+                parse(&format!("date_trunc('{unit}', ({value})::{time} + interval '0.5 {unit}')"))?;
+        }
+        _ => {}
+    }
+    Some(())
+}
+
+/// Writes the cast at the top of a value twice, so that `exact` can tell it from a cast of the planner.
+pub(crate) fn repeat_cast(value: &mut Expr) {
+    match value {
+        Expr::Nested(inner) => repeat_cast(inner),
+        Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
+            let to = data_type.clone();
+            *value = cast(value.clone(), to);
+        }
+        _ => {}
+    }
+}

@@ -18,6 +18,12 @@ class Numbers(Case):
                         query = f"SELECT {rest}".replace("%s", f"%{form}")
                         self.assertEqual(own.execute(query, values, binary=form == "b").fetchall(), expected)
 
+    def assert_refused(self, reason, queries):
+        with self.it.connect() as own:
+            for rest, *values in queries:
+                with self.subTest(rest), self.assertRaisesRegex(psycopg.Error, reason):
+                    own.execute(f"SELECT {rest}", values)
+
     def test_no_digit_of_a_large_number_is_lost(self):
         field = """'{"a": {"b": 9223372036854775808, "c": 7.0, "d": null}}'::json->'a'"""
         exact = [
@@ -100,17 +106,71 @@ class Numbers(Case):
             ("1 FROM kv a WHERE EXISTS (SELECT 1 FROM kv b WHERE b.key = a.key OFFSET 1)",),
             ("CASE interval '1 day' WHEN interval '24 hours' THEN 1 END",), ("x::float FROM (SELECT value->'n' AS x FROM kv) t",),
         ]
-        with self.it.connect() as own:
-            for rest, *values in refused:
-                with self.subTest(rest), self.assertRaisesRegex(psycopg.Error, "not supported|more decimals"):
-                    own.execute(f"SELECT {rest}", values)
+        self.assert_refused("not supported|more decimals", refused)
 
     def test_only_a_cast_rounds(self):
         row = "FROM (VALUES (1.26::numeric(10, 2))) t(x)"
         self.assert_as_postgresql([(f"{test} {row}",) for test in ["x::int = 1", "x::numeric(10) > 1", "x = '1.260'", "x = '1.259'::numeric(10, 2)"]])
         self.assertEqual(self.it.sql("SELECT 1000::numeric(10) * $1", "0.19"), [("190.00",)])
+        self.assertIn("more decimals", self.it.cli("sql", "VALUES (1.00::numeric(10, 2)), ($1)", "0.004", code=2))
         for test in ["x = '1.259'", "x IN ('1', '1.259')", "x IN ('1.259', '2', '3', '4')", "x > '1.259' || ''"]:
             self.assertIn("more decimals", self.it.cli("sql", f"SELECT {test} {row}", code=2))
+        window = "count(*) OVER (ORDER BY x RANGE {} PRECEDING) " + row
+        series = "* FROM (WITH RECURSIVE r(i, n) AS (SELECT 1, {} UNION ALL SELECT i + 1, {} FROM r WHERE i < 4) SELECT * FROM r) t"
+        self.assert_as_postgresql([
+            ("* FROM (VALUES ('1.005'::numeric(10, 2)), ('0.04'), (1.5::int)) v",), (window.format(0.5),),
+            (series.format("100::float", "n * 1.055"),), (series.format("100::bigint", "(n * 1.055)::bigint"),),
+            (f"x * 1.19, x + 0.001, x = ANY(array['1.259']::numeric(10, 2)[]) {row}",), ("2.5::int, (-1.5)::bigint, avg(n)::int FROM (VALUES (1), (2)) v(n)",),
+            ("'abc'::varchar(2)",), ("timestamp '2020-01-01 00:00:00.7'::timestamp(0)",),
+        ])
+        self.assert_refused("more decimals", [
+            ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"(x, 1) = ('1.259', 1) {row}",), (f"x = ANY(%s) {row}", ["1.259"]),
+            (window.format(0.495),), (series.format("100", "n * 1.055"),), (f"x > 1e-20 {row}",),
+        ])
+        self.assert_refused("not supported", [(f"x > ANY(%s) {row}", ["9", "10"]), ("* FROM generate_series(1, 2.5::bigint)",)])
+
+    def test_quotients_have_twenty_decimals(self):
+        parts = "FROM (VALUES (0::numeric(10, 2)), (1), (1)) t(x)"
+        self.assert_as_postgresql([
+            ("1::numeric(38) / 100000",), ("2::numeric / 3",), ("-2 / 3::numeric(10, 2)",), (f"avg(x) {parts}",),
+            (f"avg(x) OVER () {parts}",), (f"sum(CASE WHEN x = 0 THEN 0 ELSE x END) / count(*) {parts}",),
+            (f"array_agg(x / 3 ORDER BY x) {parts}",), ("(803::numeric / 100)::float",), ("* FROM (VALUES (1::numeric / 3)) v",),
+            ("x / 3 FROM (SELECT 1 UNION ALL SELECT 2.5::numeric(10, 2)) t(x) ORDER BY 1",),
+            (f"q FROM (SELECT x / 3 AS q {parts}) a WHERE EXISTS (SELECT 1 {parts} WHERE x / 3 = q AND x > 0)",),
+        ])
+
+    def test_the_limits_and_the_advice_of_the_guide_hold(self):
+        self.assert_as_postgresql([
+            (f"CASE WHEN x < 100 THEN x END * 2 FROM (VALUES (1), ({2**63 - 1})) t(x)",), (f"sum({'9' * 57}::numeric(76))",),
+            (f"avg({'9' * 41}::numeric(76))",),
+        ])
+        self.assert_refused("too large|overflow", [(f"sum({'9' * 58}::numeric(76))",), (f"avg({'9' * 42}::numeric(76))",)])
+
+    def test_null_in_a_row_or_an_array_is_unknown(self):
+        pairs = "FROM (VALUES (1, 2), (1, NULL), (NULL, 2), (3, 1), (0, NULL)) t(a, b)"
+        tests = [f"(a, b) {operator} (1, 2)" for operator in ["=", "<>", "<", "<=", ">", ">="]]
+        tests += ["(a, b) NOT IN ((1, 2), (3, 4), (5, 6))", "row(a + 0, b) IN (row(1, 2))", "a = ANY(array[]::int[])"]
+        tests += [f"a {operator} {word}(array[b, 1])" for operator in ["=", "<>", "<", ">="] for word in ["ANY", "ALL"]]
+        self.assert_as_postgresql([(f"{test} {pairs}",) for test in tests])
+        self.assert_refused("not supported", [(f"(a, b) IS NULL {pairs}",)])
+
+    def test_times_keep_their_hours_and_fractions(self):
+        long = "timestamp '2020-01-01 20:00:01.25' - timestamp '2020-01-01 00:00:00'"
+        self.assert_as_postgresql([
+            ("date '2020-01-01' - interval '1 hour'",), ("extract(epoch FROM interval '1001 years 1 month')",),
+            *((f"extract({unit} FROM {of})",) for unit in ["second", "millisecond"] for of in [long, "timestamp '1960-01-01 00:00:01.25'"]),
+            ("count(*) FROM generate_series(current_date - interval '2 days', current_date, interval '1 day')",),
+        ])
+        self.assert_refused("not supported|has overflowed", [
+            (f"extract(hour FROM sum({long}))",), ("date_bin('1 day', timestamp '2250-01-01 00:00:00', timestamp '1700-01-01 00:00:00')",),
+        ])
+
+    def test_now_in_an_argument_is_the_time_of_each_execution(self):
+        query = "SELECT x FROM generate_series(now(), now(), interval '1 hour') s(x)"
+        with self.it.connect() as own:
+            for is_prepared in [False, True, True]:
+                [(before,)] = own.execute("SELECT now()")
+                self.assertGreater(own.execute(query, prepare=is_prepared).fetchone()[0], before)
 
     def test_intervals_compare_by_their_length(self):
         days = "timestamp '2020-01-03 00:00:00' - timestamp '2020-01-01 00:00:00'"
@@ -119,3 +179,5 @@ class Numbers(Case):
             (f"{days} - interval '4 days' BETWEEN interval '-1 month' AND interval '-47 hours'",), (f"{days} IN (interval '48 hours', interval '1 day')",),
             ("interval '48 hours' > interval '1 day'",), (f"extract(day FROM {days} + interval '1 hour')",),
         ])
+        same = "FROM (VALUES (interval '1 day'), (interval '24 hours')) t(x)"
+        self.assert_refused("not supported", [(f"DISTINCT x {same}",), (f"count(DISTINCT x) {same}",), (f"1 {same} GROUP BY x",)])

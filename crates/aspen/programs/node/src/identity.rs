@@ -51,6 +51,12 @@ pub(crate) enum IdentityError {
          node, leave --existing out of its first start"
     )]
     Absent,
+    /// The folder has a key and no number.
+    #[error(
+        "only node_key is left in it. Bring the whole folder back as it was when the node stopped, or replace \
+         the node: run \"aspen-cli cluster expunge\", and start a new node on an empty folder"
+    )]
+    OnlyKey,
     /// The settings name another node.
     #[error("this data folder belongs to node {folder}, the settings say {asked}")]
     OtherNode { folder: MemberId, asked: MemberId },
@@ -93,6 +99,12 @@ impl Identity {
         if has(folder, KEY_FILE)? { Ok(()) } else { Err(IdentityError::Absent) }
     }
 
+    /// Refuses a folder in which no node has started, and changes nothing.
+    pub(crate) fn ensure_started(folder: &Path) -> Result<(), IdentityError> {
+        Self::ensure_exists(folder)?;
+        if Self::has_started(folder)? { Ok(()) } else { Err(IdentityError::OnlyKey) }
+    }
+
     /// Whether a node has started in a folder. A `join` that has failed leaves only a key.
     pub(crate) fn has_started(folder: &Path) -> Result<bool, IdentityError> {
         has(folder, ID_FILE)
@@ -127,6 +139,12 @@ impl Identity {
         } else if !has(folder, KEY_FILE)? {
             // Before the key: a folder with a key and without this file waits to be added.
             write(folder, FORMING_FILE, "")?;
+        } else if settings.cookie.is_none()
+            && !has(folder, FORMING_FILE)?
+            && !has(folder, SECRET_FILE)?
+        {
+            // Without the secret it would not hear the members that could tell it of its loss.
+            Self::ensure_started(folder)?;
         }
         let forming = read(folder, FORMING_FILE)?;
         let key = net_crypto::load_or_create(&folder.join(KEY_FILE), random)?;

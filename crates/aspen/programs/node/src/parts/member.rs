@@ -35,7 +35,7 @@ pub(super) fn open_folder(
     let folder = &settings.data_dir;
     let path = || folder.display().to_string();
     if settings.is_existing {
-        Identity::ensure_exists(folder)?;
+        Identity::ensure_started(folder)?;
     }
     ensure_readable(folder)?;
     let disk = FsDisk::open(folder).map_err(|source| RunError::Folder { path: path(), source })?;

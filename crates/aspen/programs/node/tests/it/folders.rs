@@ -85,13 +85,7 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
         let (cli, id) = (Cli::of(&first), second.field("node_id"));
         let paths = [&first, &second, &third].map(|node| node.folder().to_owned());
         let port = second.field("udp").rsplit(':').next().unwrap().to_owned();
-        let write =
-            || until("a write", || (cli.run(&["kv", "set", "k", "v"]).code == 0).then_some(()));
-        // After this write, the first node has surely welcomed a start of the second.
         third.stop();
-        second.stop();
-        let second = Node::start(&paths[1], &TIMING).unwrap();
-        write();
         second.kill();
         let _third = has_leader.then(|| {
             let third = Node::start(&paths[2], &TIMING).unwrap();
@@ -105,6 +99,9 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
 
         let (bare, ticket) = (folder.path().join("bare"), paths[0].join("cluster-ticket.txt"));
         copy(&paths[1], &bare, "node_key");
+        for flags in [&["--existing"][..], &[]] {
+            assert!(refusal(&bare, flags).contains("only node_key is left"));
+        }
         let flags = ["--node-id", &id, "--bind-port", &port, "--ticket", ticket.to_str().unwrap()];
         let started = Node::start(&bare, &[&TIMING[..], &flags].concat());
         let (_, said) = started.map_or_else(|end| end, Node::wait);

@@ -46,6 +46,8 @@ const INSTALL_BYTES_PER_SECOND: u64 = 4 << 20;
 /// a receiver that has restarted answers only to that.
 const FIRST_PART_DEADLINE: Duration = Duration::from_secs(2);
 const PART_DEADLINE: Duration = Duration::from_secs(30);
+/// Time for a node to write the file that names its cluster.
+const JOIN_DEADLINE: Duration = Duration::from_secs(5);
 /// Parts in a row that may fail before a transfer is given up.
 const MAX_PART_RETRIES: u32 = 8;
 /// Waits before an unreachable peer is tried again.
@@ -103,7 +105,8 @@ impl CallError {
                 reason @ (Refusal::Stopped
                 | Refusal::Storage
                 | Refusal::NotMember
-                | Refusal::OtherCluster),
+                | Refusal::OtherCluster
+                | Refusal::LostData),
             ) => RPCError::Unreachable(Unreachable::from_string(format!("refused: {reason:?}"))),
             Self::Refused(
                 reason @ (Refusal::TooEarly
@@ -120,6 +123,21 @@ impl CallError {
 }
 
 impl RaftDialer {
+    /// Has a node note this cluster in its folder; `None` if it does not answer.
+    pub(crate) async fn ask_to_join(
+        &self,
+        target: u64,
+        peer: PeerAddr,
+        is_return: bool,
+    ) -> Option<Result<(), Refusal>> {
+        let client = RaftClient { dialer: self.clone(), target, peer };
+        match client.call(RaftRequest::Join { is_return }, Class::Foreground, JOIN_DEADLINE).await {
+            Ok(RaftReply::Joined {}) => Some(Ok(())),
+            Err(CallError::Refused(reason)) => Some(Err(reason)),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
     /// Has a member judge this node's start; `None` if it does not answer.
     pub(super) fn greet(
         &self,
@@ -181,6 +199,9 @@ impl RaftClient {
                     "belongs to another cluster, though both have the same mesh secret: one of the \
                      two was started on the folder or at the address of a member of the other",
                 ),
+                Refusal::LostData => {
+                    Some("has lost its data: expunge it, and add a node with an empty folder")
+                }
                 Refusal::TooEarly
                 | Refusal::Stopped
                 | Refusal::Storage

@@ -2,10 +2,9 @@
 //! that it is there.
 //!
 //! A node that has promised something takes part only once enough others have welcomed its start: what it
-//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from.
-//! A node with an empty folder waits for the first member that calls it, since it may have lost all but its
-//! key. A process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a start
-//! keeps it durably, unless its disk takes no writes; it then tries again with each greeting.
+//! remembers may be an older copy of its folder, or another process may run on the folder it was copied from. A
+//! process that any voter refuses no longer takes part. Invariant: a voter that has welcomed a start keeps it
+//! durably, unless its disk takes no writes; it then tries again with each greeting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -81,7 +80,7 @@ impl Gate {
 
     fn shut(&self, why: Refused) {
         lock(&self.refused).get_or_insert(why);
-        self.state.store(SHUT, Ordering::Release);
+        self.state.fetch_max(SHUT, Ordering::AcqRel);
     }
 
     /// Lets those hear of a refusal who wait for one; whether there is one.
@@ -124,7 +123,7 @@ impl Gate {
 pub(crate) struct Greeter {
     own: Start,
     state: StateMachine,
-    dialer: RaftDialer,
+    pub(crate) dialer: RaftDialer,
     file: Arc<MemberFile>,
     blocking: Blocking,
     pub(crate) gate: Gate,
@@ -134,8 +133,6 @@ pub(crate) struct Greeter {
     /// The member of another cluster that took this node for one of its own last, by its number there.
     stranger: Mutex<Option<(u64, Instant)>>,
     callers: Mutex<BTreeMap<u64, EntityId>>,
-    /// Tells that a caller waits for the next greeting.
-    hurry: Notify,
 }
 
 /// Others that must welcome a node before it takes part: with itself a majority, so that it waits for
@@ -148,14 +145,14 @@ fn needed(members: &Membership, own: u64) -> usize {
 }
 
 impl Greeter {
-    /// A greeter of the process `own`. Unless it `needs_welcome`, the node takes part at once.
+    /// A greeter of the process `own`. A node that has promised nothing takes part at once.
     pub(crate) fn new(
         own: Start,
         state: StateMachine,
         dialer: RaftDialer,
         file: Arc<MemberFile>,
         blocking: Blocking,
-        needs_welcome: bool,
+        has_promised: bool,
     ) -> Self {
         let now = dialer.peers.clock.now();
         let starts = file.inspect(|record| {
@@ -163,11 +160,11 @@ impl Greeter {
             Starts::new(&record.starts, now)
         });
         let (gate, starts) = (Gate::default(), Mutex::new(starts));
-        if !needs_welcome {
+        if !has_promised {
             gate.open();
         }
-        let (rival, stranger, callers, hurry) = Default::default();
-        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers, hurry }
+        let (rival, stranger, callers) = Default::default();
+        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers }
     }
 
     fn local(&self) -> u64 {
@@ -238,12 +235,6 @@ impl Greeter {
         Err(Refusal::TooEarly)
     }
 
-    /// Greets the callers at once, and waits a moment for a welcome. A refusal would make a leader pause.
-    pub(super) async fn greet_now(&self) {
-        self.hurry.notify_one();
-        let _ = tokio::time::timeout(AGAIN, self.gate.opened()).await;
-    }
-
     /// Answers a greeting. Nodes that are not members here have nothing to fear from this node.
     pub(super) async fn answer(
         &self,
@@ -296,6 +287,12 @@ impl Greeter {
         self.save().await?;
         self.dialer.peers.set_cluster(cluster);
         Ok(())
+    }
+
+    /// Takes no part any more: a cluster counts this node as a member, and the folder has never joined it.
+    pub(super) fn refuse_empty_folder(&self) {
+        let text = "this node has the key of a member, but its data folder has lost the rest";
+        self.gate.shut(Refused::Outdated(text.into()));
     }
 
     async fn save(&self) -> io::Result<()> {
@@ -362,7 +359,6 @@ impl Greeter {
                     Ok(()) => is_settled = false,
                     Err(_) => return,
                 },
-                () = self.hurry.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }

@@ -107,6 +107,11 @@ choice! {
             /// What it has by now.
             held: Held,
         } = 8,
+        /// Belong to the sender's cluster from now on. The leader adds a node only after its answer.
+        Join {
+            /// Whether the receiver has been a member before, and so must belong to the cluster already.
+            is_return: bool,
+        } = 9,
     }
 
     /// What a member answers.
@@ -158,6 +163,8 @@ choice! {
             /// Another process that is, or wanted to be, the sender.
             other: Option<Start>,
         } = 10,
+        /// The receiver belongs to the cluster, durably.
+        Joined {} = 11,
     }
 }
 
@@ -183,6 +190,8 @@ numbers! {
         NotNow = 8,
         /// The sender belongs to another cluster.
         OtherCluster = 9,
+        /// The receiver has the key of a present or former member, but not its data.
+        LostData = 10,
     }
 }
 
@@ -374,6 +383,7 @@ mod tests {
                 "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07",
                 RaftRequest::Greet { start: start(), held: Held { next: 300, settled: 7 } },
             ),
+            ("0107e80705040209 01", RaftRequest::Join { is_return: true }),
         ]
     }
 
@@ -408,6 +418,7 @@ mod tests {
             ("01e80702040201050606ac02", RaftReply::SnapshotAt { offset: 300 }),
             ("01e80702040201050607020301", RaftReply::Installed { vote: vote() }),
             ("01e80702040201050608", RaftReply::Transferred {}),
+            ("01e8070204020105060b", RaftReply::Joined {}),
             ("01e8070204020105060902", RaftReply::Refused { reason: Refusal::TooEarly }),
             (
                 "01e8070204020105060a0100",

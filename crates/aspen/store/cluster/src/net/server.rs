@@ -62,7 +62,8 @@ fn vote_of(request: &RaftRequest) -> Option<StoredVote> {
         | RaftRequest::Transfer { vote, .. } => Some(*vote),
         RaftRequest::SnapshotOffer { .. }
         | RaftRequest::SnapshotPart { .. }
-        | RaftRequest::Greet { .. } => None,
+        | RaftRequest::Greet { .. }
+        | RaftRequest::Join { .. } => None,
     }
 }
 
@@ -98,6 +99,9 @@ impl RaftService {
             self.greeter.note_stranger(frame.sender);
         }
         is_ours?;
+        if let RaftRequest::Join { .. } = frame.request {
+            return Ok(RaftReply::Joined {});
+        }
         if let RaftRequest::Greet { start, held } = frame.request {
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
@@ -110,36 +114,32 @@ impl RaftService {
             RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. }
         );
         self.peers.hear_log_time(frame.log_time, has_entries);
-        if self.greeter.ensure_open(frame.sender, from).is_err() && !self.has_members() {
-            self.greeter.greet_now().await;
-        }
         self.greeter.ensure_open(frame.sender, from)?;
         self.answer(frame.request).await
     }
 
-    fn has_members(&self) -> bool {
-        let server = self.raft.server_metrics();
-        server.borrow_watched().membership_config.membership().nodes().next().is_some()
-    }
-
-    /// Refuses messages of other clusters. A node without members joins the cluster of the first leader
-    /// or candidate that finds it, so that it can greet that one.
+    /// Refuses messages of other clusters. A new node is asked to join before it is added, so any other
+    /// message shows that it is a member which has lost its data. Its vote could undo acknowledged writes.
     async fn ensure_this_cluster(&self, frame: &RaftRequestFrame) -> Result<(), Refusal> {
         if self.peers.cluster() == frame.cluster {
             return Ok(());
         }
+        let has_members = {
+            let server = self.raft.server_metrics();
+            let metrics = server.borrow_watched();
+            metrics.membership_config.membership().nodes().next().is_some()
+        };
         match frame.request {
-            _ if self.has_members() => Err(Refusal::OtherCluster),
-            RaftRequest::Append { .. }
-            | RaftRequest::SnapshotOffer { .. }
-            | RaftRequest::SnapshotInstall { .. }
-            | RaftRequest::Vote { .. }
-            | RaftRequest::PreVote { .. } => {
+            _ if has_members => Err(Refusal::OtherCluster),
+            RaftRequest::Join { is_return: true } => Err(Refusal::LostData),
+            RaftRequest::Join { is_return: false } => {
                 self.greeter.join(frame.cluster).await.map_err(|_| Refusal::Storage)
             }
-            RaftRequest::SnapshotPart { .. }
-            | RaftRequest::Greet { .. }
-            | RaftRequest::Transfer { .. } => Ok(()),
+            _ if self.peers.cluster() != 0 => Err(Refusal::OtherCluster),
+            _ => {
+                self.greeter.refuse_empty_folder();
+                Err(Refusal::LostData)
+            }
         }
     }
 
@@ -200,7 +200,7 @@ impl RaftService {
                 let progress = Progress { applied: Some(applied), membership };
                 self.install(vote, id, applied, progress).await
             }
-            RaftRequest::Greet { .. } => Err(Refusal::Malformed),
+            RaftRequest::Greet { .. } | RaftRequest::Join { .. } => Err(Refusal::Malformed),
             RaftRequest::Transfer { vote, to, last } => {
                 let rpc = TransferLeaderRequest::new(raft_vote(vote), to, last.map(log_id));
                 match self.raft.handle_transfer_leader(rpc).await {
@@ -328,43 +328,21 @@ mod tests {
     use aspen_api::MemberId;
     use net_disk::MemoryDisk;
     use net_log::WriterDrive;
-    use net_types::PeerAddr;
-    use net_wire::Class;
 
     use super::super::time_estimate::TimeReport;
     use super::*;
-    use crate::net::{Transport, TransportFuture};
     use crate::snapshot::Spool;
     use crate::testing::{NullTransport, addr, entity};
     use crate::types::MembershipRecord;
     use crate::{ClusterConfig, ClusterNode};
 
-    /// Brings the greetings of node 2 to a node without members, which welcomes everybody.
-    struct Welcoming(ClusterNode);
-
-    impl Transport for Welcoming {
-        fn call(
-            &self,
-            _: &PeerAddr,
-            _: &'static str,
-            _: Class,
-            body: Bytes,
-            _: Duration,
-        ) -> TransportFuture {
-            let node = self.0.clone();
-            Box::pin(async move { Ok(node.handle_raft(entity(2), body).await) })
-        }
-
-        fn add_peer(&self, _: &PeerAddr) {}
-    }
-
-    async fn start(n: u64, transport: impl Transport) -> ClusterNode {
+    async fn start(n: u64) -> ClusterNode {
         let config = ClusterConfig {
             writer: WriterDrive::Task(Arc::new(|| Duration::ZERO)),
             blocking: Blocking::Inline,
             ..ClusterConfig::new(MemberId(n), addr(n), Arc::new(MemoryDisk::new()))
         };
-        ClusterNode::start(config, Arc::new(transport)).await.unwrap()
+        ClusterNode::start(config, Arc::new(NullTransport)).await.unwrap()
     }
 
     /// Node 1 asks `node`.
@@ -377,10 +355,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_snapshot_of_an_outdated_leader_can_be_installed_once_it_leads_again() {
-        let (leader, follower) = (
-            start(1, NullTransport).await,
-            start(2, Welcoming(start(1, NullTransport).await)).await,
-        );
+        let (leader, follower) = (start(1).await, start(2).await);
         leader.init().await.unwrap();
         let spool = Spool::open(Arc::new(MemoryDisk::new())).unwrap();
         let file = spool.file_of(&leader.local_view().unwrap()).unwrap();

@@ -9,7 +9,7 @@
 //! Where fewer answer, the mesh's secret is enough: without this rule, members that together form a quorum
 //! could wait without end to be introduced by a member that is gone. Where clients need tokens it is not
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
-//! that belongs to no cluster yet follows the first leader that finds it: it has nothing to lose. It trusts
+//! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
 //! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
 //! A restart forgets that leader, so an invited node also asks the members that its invitation has named.
 

@@ -119,9 +119,8 @@ async fn build(
     let dialer =
         RaftDialer { peers: peers.clone(), store: store.clone(), spool, blocking, append_deadline };
     let start = Start { opening: log.opening(), boot: random(), addr: config.addr.clone() };
-    let is_empty = store.progress().membership.nodes().next().is_none() && log.vote().is_none();
-    let needs_welcome = patience.is_some() || is_empty;
-    let greeter = Greeter::new(start, state.clone(), dialer.clone(), file, blocking, needs_welcome);
+    let greeter =
+        Greeter::new(start, state.clone(), dialer.clone(), file, blocking, patience.is_some());
     let greeter = Arc::new(greeter);
     let raft = Raft::build(id, Arc::new(raft_config), dialer, log_store, state.clone());
     let raft = raft.await.map_err(of_start)?;

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aspen_api::cluster::HealthCheck;
 use aspen_api::kv::{Consistency, ReadKey, ReadResult};
-use aspen_api::{ErrorCode, KeyValueStore, RequestFrame, RequestId, Response};
+use aspen_api::{ErrorCode, KeyValueStore, MemberId, RequestFrame, RequestId, Response};
 use aspen_auth::{Audience, Capability, Claims, Token, revocation_key};
 use aspen_cluster::disk::{Disk, FolderLock, FsDisk, LockError, MemoryDisk};
 use aspen_cluster::log::{LogError, WriterDrive};
@@ -176,6 +176,50 @@ async fn a_copy_of_a_folder_is_refused_though_its_node_had_not_restarted_since()
         let leader = cluster.leader().await;
         assert_eq!(get(&cluster.nodes[&leader], "k9").await.unwrap().as_deref(), Some("v"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_lost_its_folder_is_refused_by_a_voter_that_never_met_it() {
+    let mut cluster = TestCluster::unformed(3).await;
+    let first = cluster.nodes[&1].clone();
+    first.init().await.unwrap();
+    first.add_learner(MemberId(2), addr(2)).await.unwrap();
+    cluster.stop(2).await;
+    first.add_learner(MemberId(3), addr(3)).await.unwrap();
+    first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
+    cluster.stop(3).await;
+    cluster.start(2).await;
+    while put(&first, "k", "v").await.is_err() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    cluster.stop(2).await;
+    cluster.stop(1).await;
+    cluster.disks.remove(&2);
+    cluster.start(3).await;
+    let refused = cluster.start(2).await.refused().await;
+    assert!(matches!(refused, Refused::Outdated(_)), "{refused}");
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert!(!cluster.nodes[&3].is_leader() && !cluster.nodes[&2].is_initialized());
+    cluster.start(1).await;
+    let leader = cluster.leader().await;
+    assert_eq!(get(&cluster.nodes[&leader], "k").await.unwrap().as_deref(), Some("v"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_member_returns_only_with_its_folder() {
+    let mut cluster = TestCluster::formed(3).await;
+    let first = cluster.nodes[&1].clone();
+    first.remove(MemberId(3)).await.unwrap();
+    cluster.stop(3).await;
+    let disk = cluster.disks.remove(&3).unwrap();
+    cluster.start(3).await;
+    let error = first.add_learner(MemberId(3), addr(3)).await.unwrap_err();
+    assert!(error.message.contains("key of a former member"), "{error}");
+    cluster.stop(3).await;
+    cluster.disks.insert(3, disk);
+    cluster.start(3).await;
+    first.add_learner(MemberId(3), addr(3)).await.unwrap();
+    assert!(first.has_caught_up(MemberId(3)).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 //! following what others change. [`membership`] decides which changes are allowed. Only a leader that is a
 //! member changes the members.
 
+mod joining;
 mod membership;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +10,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::cluster::{
-    AddLearner, ClusterMember, ClusterStateResult, GetClusterState, GetNodeInfo,
-};
+use aspen_api::cluster::{AddLearner, ClusterMember, ClusterStateResult};
 use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, Lineage, MemberId};
-use aspen_auth::{Rejection, has_ended};
+use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, MemberId};
 use aspen_kv::{Command, Reply, Store};
-use aspen_table::Only;
 use bytes::Bytes;
 use net_types::{EntityId, Instant, PeerAddr, lock};
 use net_wire::Class;
@@ -29,12 +26,9 @@ use super::write::next_level;
 use crate::condition::{ensure, stopped, unavailable};
 use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
 use crate::member_file::new_cluster;
-use crate::rows::{EXPUNGED, GUARDED_MEMBERS, KeyOwner, LEFT, TOKEN_KEYS, TOKENS_REQUIRED};
-use crate::types::{Member, Membership, Types};
-use membership::{
-    Learner, UnfinishedChange, conflict, ensure_fits, ensure_no_other_cluster, ensure_promotable,
-    ensure_same_token_rule, is_near, moved, silent, taken,
-};
+use crate::rows::{EXPUNGED, LEFT};
+use crate::types::{Member, Types};
+use membership::{Learner, UnfinishedChange, conflict, ensure_promotable, is_near, moved};
 
 pub(super) use membership::Changed;
 
@@ -155,80 +149,6 @@ impl Members {
         self.consensus.members(|members| {
             next_level(level, members.nodes().map(|(id, _)| self.top_level_of(*id)))
         })
-    }
-
-    /// `lineage` belongs to the caller that asks for it, if one does.
-    pub(super) async fn add_learner(
-        &self,
-        id: MemberId,
-        addr: PeerAddr,
-        lineage: Option<Lineage>,
-    ) -> Changed {
-        self.consensus.ensure_leader()?;
-        let _gate = self.level_gate.read().await;
-        let is_rejoin =
-            self.consensus.members(|members| membership::is_rejoin(members, id, &addr))?;
-        self.consensus.peers.transport.add_peer(&addr);
-        if !is_rejoin {
-            self.ensure_not_expunged(&addr.entity_id).await?;
-            self.ensure_can_join(id, &addr).await?;
-        }
-        let entity = addr.entity_id;
-        let _keys = self.keys_gate.read().await;
-        if let Some(lineage) = lineage.filter(|_| !is_rejoin) {
-            self.record_key(id, entity, lineage).await?;
-        }
-        let member = BTreeMap::from([(id.0, Member(addr))]);
-        let change = match is_rejoin {
-            true => ChangeMembers::SetNodes(member),
-            // Another node may have been given the number while this one was asked for its own.
-            false => ChangeMembers::AddNodes(member),
-        };
-        self.consensus.change(change, true).await?;
-        let is_listed =
-            |members: &Membership| members.get_node(&id.0).is_some_and(|m| m.0.entity_id == entity);
-        ensure(self.consensus.members(is_listed), || taken(id))?;
-        Ok(self.state())
-    }
-
-    /// Records who adds a node, before its key counts. A revocation may have come while the node was asked.
-    async fn record_key(
-        &self,
-        node_id: MemberId,
-        key: EntityId,
-        lineage: Lineage,
-    ) -> Result<(), ApiError> {
-        let (store, name) = (Store(self.replica.clone()), key.to_string());
-        self.ensure_not_expunged(&key).await?;
-        ensure(!has_ended(&lineage, &store, Consistency::Linearizable).await?, || {
-            ApiError::new(ErrorCode::Unauthorized, Rejection::Revoked.to_string())
-        })?;
-        if TOKEN_KEYS.get(&store, &name).await?.is_none() {
-            let now = self.consensus.peers.agreed.latest_wall();
-            let owner = KeyOwner { node_id, added_ms: now.0, lineage: lineage.derive(now) };
-            store.write(vec![TOKEN_KEYS.set(&name, &owner)?]).await?;
-        }
-        Ok(())
-    }
-
-    async fn ensure_can_join(&self, id: MemberId, addr: &PeerAddr) -> Result<(), ApiError> {
-        let peers = &self.consensus.peers;
-        let info = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetNodeInfo {}).await;
-        let info = info.and_then(Result::ok).ok_or_else(|| silent(id))?;
-        ensure_fits(id, &info, self.consensus.applied.level())?;
-        let requires_tokens = !self.consensus.config.authorizer.trusts_mesh()
-            || TOKENS_REQUIRED.get(&Store(self.replica.clone()), &Only).await?.is_some();
-        ensure_same_token_rule(id, &info, requires_tokens)?;
-        let state = peers.ask(addr, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {}).await;
-        self.consensus
-            .members(|members| ensure_no_other_cluster(members, id, addr.entity_id, state))?;
-        // Before it is a member, so that health never takes it for an open one.
-        if requires_tokens {
-            let row = GUARDED_MEMBERS.set(&addr.entity_id.to_string(), &Bytes::new())?;
-            Store(self.replica.clone()).write(vec![row]).await?;
-            lock(&self.token_rule).guarded.insert(addr.entity_id);
-        }
-        Ok(())
     }
 
     pub(super) async fn promote(

@@ -34,6 +34,7 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
     let Ok([parsed]) = <[_; 1]>::try_from(session.parse(&query.sql).await?) else {
         return fail(ErrorKind::Invalid, "give exactly one query, such as SHOW TABLES");
     };
+    session.begin().await;
     let plan = bind(session.plan(parsed).await?, &query.parameters)?;
     let plan = session.analyse(plan).await?;
     let schema = plan.columns().clone();

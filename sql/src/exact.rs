@@ -4,6 +4,7 @@
 
 mod branches;
 mod casts;
+mod floats;
 mod functions;
 mod intervals;
 mod kernels;
@@ -11,12 +12,13 @@ mod lists;
 mod quotients;
 mod sums;
 mod times;
+mod windows;
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::functions::math::expr_fn::random;
@@ -46,12 +48,15 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     let all = |expression, inputs: &DFSchema| {
-        casts::prepare(expression, inputs)?
+        floats::prepare(expression, inputs)?
+            .transform_data(|it| casts::prepare(it, inputs))?
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
             .transform_data(|it| quotients::prepare(it, inputs))
     };
-    branches::retype(rewrite(node, all)?.data).map(Transformed::yes)
+    let node = rewrite(node, floats::read_literals)?.data;
+    let node = rewrite(node, all)?.data;
+    branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
 }
 
 fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -62,6 +67,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     };
     node.transform_data(|node| rewrite(node, numbers))?
         .transform_data(|node| rewrite(node, casts::check))?
+        .transform_data(|node| rewrite(node, windows::check_default))?
         .transform_data(hide_grouping_keys)?
         .transform_data(sums::widen)
 }
@@ -73,6 +79,16 @@ fn holds(of: &DataType, test: fn(&DataType) -> bool) -> bool {
         DataType::Struct(fields) => fields.iter().any(|field| holds(field.data_type(), test)),
         other => test(other),
     }
+}
+
+/// Whether a part of an expression of the step passes the test.
+fn has(node: &LogicalPlan, test: impl Fn(&Expr, &DFSchema) -> Result<bool>) -> Result<bool> {
+    let inputs = merge_schema(&node.inputs());
+    let search = node.apply_expressions(|value| match value.exists(|it| test(it, &inputs))? {
+        true => Ok(TreeNodeRecursion::Stop),
+        false => Ok(TreeNodeRecursion::Continue),
+    });
+    Ok(search? == TreeNodeRecursion::Stop)
 }
 
 #[derive(Debug)]

@@ -2,26 +2,21 @@
 
 mod casts;
 mod rows;
+mod zones;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, TimeUnit};
-use datafusion::common::internal_err;
 use datafusion::error::Result;
-use datafusion::functions::datetime::expr_fn::to_local_time;
-use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr as Planned, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility,
-};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
-    TableFactor, UnaryOperator, VisitMut, VisitorMut,
+    BinaryOperator, DateTimeField, Expr, Ident, Interval, Query, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, Statement, TableFactor, UnaryOperator, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 pub(crate) use self::casts::{cast, repeat_cast};
 use self::casts::{cast_from_text, is_large_integer, number_in};
+pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
 
 /// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
@@ -76,6 +71,7 @@ impl VisitorMut for Adapter {
                 "arithmetic that is nested more than 200 times. Group long sums in parentheses",
             );
         }
+        casts::adapt_literal(expression);
         if let Expr::Cast { data_type, expr, .. } = expression {
             cast_from_text(expr, data_type);
         }
@@ -100,6 +96,22 @@ impl VisitorMut for Adapter {
                     "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
                 );
             }
+            // Here DataFusion would give one array.
+            Expr::Function(call)
+                if call.name.to_string().eq_ignore_ascii_case("generate_series") =>
+            {
+                let Some(rows) = parse(&format!("unnest({call})")) else {
+                    return Break("generate_series outside of FROM");
+                };
+                *expression = rows;
+            }
+            Expr::Interval(Interval { value, leading_field: Some(unit), .. })
+                if *unit != DateTimeField::Second && value.to_string().contains('.') =>
+            {
+                return Break(
+                    "a fraction before the unit of an interval. Write interval '1.5 days'",
+                );
+            }
             Expr::BinaryOp {
                 op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,
                 ..
@@ -121,6 +133,16 @@ impl VisitorMut for Adapter {
                 let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
                 *expression = Expr::InSubquery { expr, subquery: subquery.clone(), negated };
             }
+            // DataFusion finds a common type for more lists than arrays.
+            Expr::AnyOp { left, compare_op: op @ BinaryOperator::Eq, right, .. }
+            | Expr::AllOp { left, compare_op: op @ BinaryOperator::NotEq, right }
+                if let Expr::Array(array) = &**right
+                    && !array.elem.is_empty() =>
+            {
+                let (expr, negated) = (left.clone(), *op == BinaryOperator::NotEq);
+                *expression = Expr::InList { expr, list: array.elem.clone(), negated };
+                return rows::adapt(expression);
+            }
             // Of DataFusion's two, only `ALL` gives NULL for a NULL in the array.
             Expr::AnyOp { left, compare_op, right, .. }
                 if let Some(compare_op) = opposite(compare_op)
@@ -132,7 +154,8 @@ impl VisitorMut for Adapter {
                 *expression = Expr::Nested(not.into());
             }
             Expr::Cast { data_type, expr, .. } => {
-                return casts::adapt(expr, data_type).map_or(Break("this cast"), Continue);
+                return casts::adapt(expr, data_type)
+                    .map_or(Break("this cast. Leave out the length or precision"), Continue);
             }
             _ => return rows::adapt(expression),
         }
@@ -197,54 +220,5 @@ fn name_calls(items: &mut [SelectItem]) {
                 alias: Ident::with_quote('"', name),
             };
         }
-    }
-}
-
-/// Takes a time, and DataFusion's result of `AT TIME ZONE` for it. That is right for a local time. An instant
-/// must become a local time instead.
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct AtTimeZone(Signature);
-
-impl AtTimeZone {
-    const NAME: &str = "at_time_zone";
-
-    pub(crate) fn new() -> Self {
-        Self(Signature::any(2, Volatility::Immutable))
-    }
-}
-
-impl ScalarUDFImpl for AtTimeZone {
-    fn name(&self) -> &str {
-        Self::NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, arguments: &[ArrowType]) -> Result<ArrowType> {
-        match arguments {
-            [ArrowType::Timestamp(_, None), instant] => Ok(instant.clone()),
-            [ArrowType::Timestamp(..), _] => Ok(ArrowType::Timestamp(TimeUnit::Nanosecond, None)),
-            _ => refuse("AT TIME ZONE for this type. Cast the value to timestamp or timestamptz"),
-        }
-    }
-
-    fn simplify(
-        &self,
-        mut arguments: Vec<Planned>,
-        context: &SimplifyContext,
-    ) -> Result<ExprSimplifyResult> {
-        let (Some(zoned), [time]) = (arguments.pop(), &arguments[..]) else {
-            return refuse(Self::NAME);
-        };
-        Ok(ExprSimplifyResult::Simplified(match context.get_data_type(time)? {
-            ArrowType::Timestamp(_, None) => zoned,
-            _ => to_local_time(vec![zoned]),
-        }))
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        internal_err!("AT TIME ZONE was not simplified")
     }
 }

@@ -148,6 +148,7 @@ impl Connection {
         prepared: &Prepared,
         values: Vec<ScalarAndMetadata>,
     ) -> Result<Option<Analysed>, DataFusionError> {
+        self.session.begin().await;
         let plan = match (&prepared.plan, &prepared.reuse) {
             (None, _) => return Ok(None),
             (_, Reuse::Analysis(plan)) => return Ok(Some(plan.clone())),

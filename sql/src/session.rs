@@ -109,6 +109,11 @@ impl Session {
         Ok(statements)
     }
 
+    /// Sets the time of `now()`. It comes before planning, which computes the arguments in `FROM`.
+    pub(crate) async fn begin(&self) {
+        self.state.lock().await.mark_start_execution();
+    }
+
     pub(crate) async fn plan(&self, statement: ast::Statement) -> Result<LogicalPlan> {
         let refuse = || {
             fail(
@@ -119,9 +124,7 @@ impl Session {
         if !only_reads(&statement) {
             return refuse();
         }
-        let mut state = self.state.lock().await;
-        // Otherwise `now()` in an argument would be the start of the previous query.
-        state.mark_start_execution();
+        let state = self.state.lock().await;
         arguments::check(&statement, &state)?;
         let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
         let reads = SQLOptions::new()
@@ -153,7 +156,6 @@ impl Session {
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
         let statement = Statement::new(&self.link, options, is_explained);
         let mut state = self.state.lock().await;
-        state.mark_start_execution();
         state.config_mut().set_extension(Arc::new(Arc::downgrade(&statement)));
         let optimise = async {
             let plan = match plan {

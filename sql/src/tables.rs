@@ -6,9 +6,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use datafusion::arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
-    TimestampMillisecondArray,
 };
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::datatypes::{
+    DataType, Field, Schema, SchemaRef, TimeUnit, TimestampMicrosecondType,
+};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
@@ -40,7 +41,8 @@ impl NodeTable {
                 ColumnType::Integer => DataType::Int64,
                 ColumnType::Text => DataType::Utf8,
                 ColumnType::Binary => DataType::Binary,
-                ColumnType::Time => DataType::Timestamp(TimeUnit::Millisecond, Some(UTC.into())),
+                // DataFusion would cut a time beside it to a coarser unit.
+                ColumnType::Time => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
             };
             Field::new(name, of, true)
         });
@@ -165,7 +167,11 @@ fn batch(page: &Page, schema: SchemaRef) -> Result<RecordBatch> {
             DataType::Int64 => Arc::new(collect!(Int64Array, Integer)),
             DataType::Utf8 => Arc::new(collect!(StringArray, Text)),
             DataType::Binary => Arc::new(collect!(BinaryArray, Binary)),
-            _ => Arc::new(collect!(TimestampMillisecondArray, Integer).with_timezone(UTC)),
+            _ => {
+                let times = collect!(Int64Array, Integer)
+                    .unary::<_, TimestampMicrosecondType>(|ms| ms.saturating_mul(1_000));
+                Arc::new(times.with_timezone(UTC))
+            }
         }
     });
     let (arrays, options) =

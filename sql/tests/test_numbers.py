@@ -125,9 +125,26 @@ class Numbers(Case):
         ])
         self.assert_refused("more decimals", [
             ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"(x, 1) = ('1.259', 1) {row}",), (f"x = ANY(%s) {row}", ["1.259"]),
-            (window.format(0.495),), (series.format("100", "n * 1.055"),), (f"x > 1e-20 {row}",),
+            (window.format(0.495),), (series.format("100", "n * 1.055"),),
+            ("lead(1, 1, 1.5::numeric) OVER ()",), ("(array[1.6] || 2.6)::int[]",),
         ])
         self.assert_refused("not supported", [(f"x > ANY(%s) {row}", ["9", "10"]), ("* FROM generate_series(1, 2.5::bigint)",)])
+
+    def test_a_literal_beside_a_numeric_is_exact(self):
+        values = [
+            "round(p * (1 + 0.19), 2)", "round(3 * 0.5 * p, 2)", "p * CASE WHEN p > 1 THEN 1.5 ELSE 1 END", "p + 1234567890123456.78",
+            "p / 25 = 0.10000000000000000001", "p - p < 1e-20", "p - p < 1e-20::float", "coalesce(nullif(p, p), 1e-20::float)",
+            "p = ANY(array[2.5, 1])", "0.1::float + 0.2::float = 0.30000000000000004",
+        ]
+        self.assert_as_postgresql([(f"{value} FROM (VALUES (2.5::numeric(10, 2))) t(p)",) for value in values])
+
+    def test_a_range_keeps_its_bounds(self):
+        days = "(VALUES (date '2020-01-01'), (date '2020-01-02'), (NULL)) t(x) ORDER BY x"
+        self.assert_as_postgresql([
+            (f"count(*) OVER (ORDER BY x RANGE BETWEEN interval '1 day' PRECEDING AND interval '1 second' PRECEDING) FROM {days}",),
+            (f"count(*) OVER (ORDER BY x::timestamp RANGE BETWEEN CURRENT ROW AND interval '300 years' FOLLOWING) FROM {days}",),
+            ("count(*) OVER (ORDER BY x::smallint RANGE BETWEEN CURRENT ROW AND 30000 FOLLOWING) FROM (VALUES (5000), (NULL)) t(x) ORDER BY x",),
+        ])
 
     def test_quotients_have_twenty_decimals(self):
         parts = "FROM (VALUES (0::numeric(10, 2)), (1), (1)) t(x)"
@@ -159,9 +176,14 @@ class Numbers(Case):
         self.assert_as_postgresql([
             ("date '2020-01-01' - interval '1 hour'",), ("extract(epoch FROM interval '1001 years 1 month')",),
             *((f"extract({unit} FROM {of})",) for unit in ["second", "millisecond"] for of in [long, "timestamp '1960-01-01 00:00:01.25'"]),
+            ("extract(minute FROM time '05:30:00') / 60",), ("timestamp(0) '2020-01-01 00:00:00.7' - interval '1 millisecond'",),
+            ("count(*) FROM generate_series(now(), now(), interval '1 day') s(x) WHERE x = now()",), ("generate_series(1, 3)",),
             ("count(*) FROM generate_series(current_date - interval '2 days', current_date, interval '1 day')",),
         ])
+        self.it.load({"timed": "1"})
+        self.assertEqual(self.it.sql("SELECT time + interval '1 microsecond' > time FROM kv_history WHERE key = 'timed'"), [(True,)])
         self.assert_refused("not supported|has overflowed", [
+            ("now() AT TIME ZONE '+02:00'",), ("interval '1.5' day",),
             (f"extract(hour FROM sum({long}))",), ("date_bin('1 day', timestamp '2250-01-01 00:00:00', timestamp '1700-01-01 00:00:00')",),
         ])
 

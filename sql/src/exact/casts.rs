@@ -1,25 +1,19 @@
 //! The casts that DataFusion adds to give operands a common type. Unlike those of a user, they must not round.
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRewriter};
-use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions::math::expr_fn::round;
-use datafusion::logical_expr::expr::WindowFunctionParams;
-use datafusion::logical_expr::{
-    Case, Cast, Expr, ExprSchemable, TryCast, WindowFrameBound, cast, lit,
-};
+use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast};
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
-use net_sql_wire::ErrorKind;
 
 use super::functions::{Check, fitting};
-use super::kernels::ensure_fits;
 use super::{Rewritten, holds};
-use crate::error::{fail, refuse};
-use crate::numeric;
+use crate::error::refuse;
 
-/// Arrow converts a numeric with this many decimals to a float that may not be the nearest.
-const MAX_FLOAT_DECIMALS: i8 = 15;
+/// Arrow converts a numeric with more digits to a float that may not be the nearest.
+const FLOAT_DIGITS: u8 = f64::DIGITS as u8;
 
 /// Whether the digits of a value are unknown until it is cast.
 fn may_round(from: &DataType, to: &DataType) -> bool {
@@ -35,10 +29,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     };
     match &mut expression {
         Expr::BinaryExpr(both) if both.op.is_numerical_operators() => {
-            let types = [both.left.get_type(inputs)?, both.right.get_type(inputs)?];
-            let is_exact = types.iter().any(DataType::is_decimal);
-            return expression
-                .map_children(|it| if is_exact { Ok(as_numeric(it)) } else { sign(it) });
+            return expression.map_children(sign);
         }
         Expr::Negative(_) => return expression.map_children(sign),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
@@ -50,6 +41,9 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
                 **expr = Check::Digits.of([(**expr).clone()]);
             } else if to.is_integer() && (from.is_floating() || from.is_decimal()) {
                 **expr = round(vec![(**expr).clone()]);
+            } else if matches!(to, DataType::List(_)) && holds(to, DataType::is_integer) {
+                // No function rounds a whole array.
+                **expr = fitting((**expr).clone(), to)?;
             } else {
                 return Ok(Transformed::no(expression));
             }
@@ -59,38 +53,9 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             // Until then it claims the type of its first branch, and the rules for its parents need the true one.
             return TypeCoercionRewriter::new(inputs).f_up(expression);
         }
-        Expr::WindowFunction(call) => {
-            check_distances(&call.params, inputs)?;
-            return Ok(Transformed::no(expression));
-        }
         _ => return Ok(Transformed::no(expression)),
     }
     Ok(Transformed::yes(expression))
-}
-
-/// Reads a literal such as 1.19 as a numeric. As a float it would make the numeric beside it a float too.
-fn as_numeric(value: Expr) -> Transformed<Expr> {
-    match value.as_literal() {
-        Some(ScalarValue::Float64(Some(float)))
-            if let Ok(exact @ ScalarValue::Decimal128(..)) = numeric::parse(&float.to_string()) =>
-        {
-            Transformed::yes(lit(exact))
-        }
-        _ => Transformed::no(value),
-    }
-}
-
-/// The distances of a `RANGE` are texts, which DataFusion casts to the type of the order.
-fn check_distances(window: &WindowFunctionParams, inputs: &DFSchema) -> Result<()> {
-    use WindowFrameBound::{Following, Preceding};
-    for bound in [&window.window_frame.start_bound, &window.window_frame.end_bound] {
-        if let (Preceding(distance) | Following(distance), [key]) = (bound, &window.order_by[..])
-            && distance.data_type().is_string()
-        {
-            ensure_fits(&distance.to_array()?, &key.expr.get_type(inputs)?)?;
-        }
-    }
-    Ok(())
 }
 
 /// Reads constant texts among numbers as numbers. DataFusion would turn the numbers into texts.
@@ -116,10 +81,6 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             (&mut **expr, field.data_type())
         }
-        Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead") => {
-            check_default(&call.params.args, inputs)?;
-            return Ok(Transformed::no(expression));
-        }
         _ => return Ok(Transformed::no(expression)),
     };
     let from = value.get_type(inputs)?;
@@ -139,7 +100,8 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
                 *value = Check::Plain.of([value.clone()]);
             }
         }
-        DataType::Float64 if matches!(from, DataType::Decimal256(_, MAX_FLOAT_DECIMALS..)) => {
+        DataType::Float64 if matches!(from, DataType::Decimal128(digits, _) | DataType::Decimal256(digits, _) if digits > FLOAT_DIGITS) =>
+        {
             *value = Check::Plain.of([value.clone()]);
         }
         // The optimiser would drop this cast from a comparison, although it changes values.
@@ -156,18 +118,5 @@ fn ensure_flat(to: &DataType) -> Result<()> {
         DataType::List(element) if element.data_type().is_decimal() => Ok(()),
         _ if to.is_decimal() => Ok(()),
         _ => refuse("a text or float beside a numeric within a row or nested array. Cast it"),
-    }
-}
-
-/// `lag` and `lead` cast their default to the type of their values.
-fn check_default(arguments: &[Expr], inputs: &DFSchema) -> Result<()> {
-    let [value, _, Expr::Literal(default, _)] = arguments else { return Ok(()) };
-    let (of, float) = (value.get_type(inputs)?, &DataType::Float64);
-    match !of.is_numeric() || default.cast_to(&of)?.cast_to(float)? == default.cast_to(float)? {
-        true => Ok(()),
-        false => fail(
-            ErrorKind::Invalid,
-            "the default has more decimals than the values. Cast the values",
-        ),
     }
 }

@@ -58,8 +58,7 @@ pub(super) fn ensure_fits(values: &ArrayRef, to: &DataType) -> Result<()> {
         _ if (from.is_floating() || from.is_temporal())
             && *cast(&cast(values, to)?, from)? != **values =>
         {
-            let text =
-                "a later row does not fit the type of the first. Cast the first to a wider type";
+            let text = "a value does not fit the type beside it. Cast both to a wider type";
             return fail(ErrorKind::Invalid, text);
         }
         _ => return Ok(()),

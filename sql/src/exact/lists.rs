@@ -3,8 +3,8 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
-use datafusion::functions_nested::expr_fn::array_empty;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::functions_nested::expr_fn::{array_empty, array_has};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast};
 
 use super::Rewritten;
 use super::functions::Check;
@@ -16,12 +16,19 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         // `= ANY` is NULL if only a NULL in the list could match, and false for an empty list. For a constant
         // list the optimiser removes both additions, so that the condition still narrows a scan.
         Expr::ScalarFunction(call)
-            if let ("array_has", [list, _]) = (call.name(), &call.args[..])
-                && matches!(list.get_type(inputs)?, DataType::List(_)) =>
+            if let ("array_has", [list, value]) = (call.name(), &call.args[..])
+                && let DataType::List(element) = list.get_type(inputs)? =>
         {
-            let (unknown, is_empty) =
-                (Check::Unknown.of([list.clone()]), array_empty(list.clone()));
-            return Ok(Transformed::yes(expression.or(unknown).and(!is_empty)));
+            let (of, element) = (value.get_type(inputs)?, element.data_type());
+            // DataFusion finds no common type for a numeric and other numbers, but it reads texts.
+            let comparable = match of.is_decimal() && element.is_numeric() && !element.is_decimal()
+            {
+                true => cast(list.clone(), DataType::new_list(DataType::Utf8, true)),
+                false => list.clone(),
+            };
+            let is_found =
+                array_has(comparable, value.clone()).or(Check::Unknown.of([list.clone()]));
+            return Ok(Transformed::yes(is_found.and(!array_empty(list.clone()))));
         }
         // The other operators compare with the least or greatest element, and '10' is less than '9'.
         Expr::BinaryExpr(both) => {

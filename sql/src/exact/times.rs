@@ -3,14 +3,13 @@
 use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::functions::datetime::expr_fn::date_part;
-use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast, lit};
 
-use super::Rewritten;
 use super::functions::Check;
+use super::{Rewritten, has};
 use crate::error::refuse;
 
 fn is_span(of: &DataType) -> bool {
@@ -27,9 +26,7 @@ fn extraction(expression: &Expr) -> Option<(&str, &Expr)> {
 /// Runs before DataFusion adds its casts, because it changes types.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     if let Some((unit, time)) = extraction(&expression) {
-        return Ok(
-            extract(unit, time, inputs)?.map_or(Transformed::no(expression), Transformed::yes)
-        );
+        return extract(unit, time, inputs).map(Transformed::yes);
     }
     let date = match &mut expression {
         Expr::ScalarFunction(call) if call.name() == "date_bin" => {
@@ -49,25 +46,29 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     Ok(Transformed::yes(expression))
 }
 
-/// `None` if DataFusion's answer is right.
-fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Option<Expr>> {
+/// Whole units are numerics, as in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
+fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {
     let of = time.get_type(inputs)?;
-    let nanoseconds = || match is_span(&of) {
-        true => Check::Nanoseconds.of([time.clone()]),
-        false => date_part(lit("nanosecond"), time.clone()),
+    let is_epoch = unit.eq_ignore_ascii_case("epoch");
+    let time = match of {
+        DataType::Duration(_) => Check::Days.of([time.clone()]),
+        DataType::Interval(_) if is_epoch => Check::Years.of([time.clone()]),
+        _ => time.clone(),
     };
-    let per = |count: f64| cast(nanoseconds(), DataType::Float64) / lit(count);
-    Ok(Some(match (unit.parse(), &of) {
-        (Ok(IntervalUnit::Second), _) => per(1e9),
-        (Ok(IntervalUnit::Millisecond), _) => per(1e6),
-        (Ok(IntervalUnit::Microsecond), _) => nanoseconds() / lit(1000_i64),
-        (Ok(IntervalUnit::Nanosecond), _) => nanoseconds(),
-        (_, DataType::Duration(_)) => date_part(lit(unit), Check::Days.of([time.clone()])),
-        (_, DataType::Interval(_)) if unit.eq_ignore_ascii_case("epoch") => {
-            date_part(lit(unit), Check::Years.of([time.clone()]))
-        }
-        _ => return Ok(None),
-    }))
+    let nanoseconds = |time| match is_span(&of) {
+        true => Check::Nanoseconds.of([time]),
+        false => date_part(lit("nanosecond"), time),
+    };
+    let float = |value| cast(value, DataType::Float64);
+    let whole = |value| cast(value, DataType::Decimal128(11, 0));
+    Ok(match unit.parse() {
+        Ok(IntervalUnit::Second) => float(nanoseconds(time)) / lit(1e9),
+        Ok(IntervalUnit::Millisecond) => float(nanoseconds(time)) / lit(1e6),
+        Ok(IntervalUnit::Microsecond) => whole(nanoseconds(time) / lit(1000_i64)),
+        Ok(IntervalUnit::Nanosecond) => whole(nanoseconds(time)),
+        _ if is_epoch => date_part(lit(unit), time),
+        _ => whole(date_part(lit(unit), time)),
+    })
 }
 
 /// PostgreSQL adds days and hours apart: twice 20 hours have 40 hours and no day. A duration cannot tell that.
@@ -84,6 +85,8 @@ pub(super) fn ensure_no_split_sum(node: &LogicalPlan) -> Result<()> {
             Expr::BinaryExpr(both) if both.op.is_numerical_operators() => Some(&*both.left),
             Expr::AggregateFunction(it) if matches!(it.func.name(), "sum" | "avg") => Some(value),
             Expr::WindowFunction(it) if matches!(it.fun.name(), "sum" | "avg") => Some(value),
+            // The default of `lag` or `lead` is an interval.
+            Expr::WindowFunction(it) if it.params.args.len() == 3 => Some(value),
             _ => None,
         };
         let is_duration = |it: &Expr| matches!(it.get_type(inputs), Ok(DataType::Duration(_)));
@@ -99,14 +102,4 @@ pub(super) fn ensure_no_split_sum(node: &LogicalPlan) -> Result<()> {
         false => Ok(TreeNodeRecursion::Continue),
     };
     node.apply_with_subqueries(ensure).map(drop)
-}
-
-/// Whether a part of an expression of the step passes the test.
-fn has(node: &LogicalPlan, test: impl Fn(&Expr, &DFSchema) -> Result<bool>) -> Result<bool> {
-    let inputs = merge_schema(&node.inputs());
-    let search = node.apply_expressions(|value| match value.exists(|it| test(it, &inputs))? {
-        true => Ok(TreeNodeRecursion::Stop),
-        false => Ok(TreeNodeRecursion::Continue),
-    });
-    Ok(search? == TreeNodeRecursion::Stop)
 }

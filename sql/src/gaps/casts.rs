@@ -1,11 +1,13 @@
 //! The casts that a user writes.
 
+use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr,
     TypedString, UnaryOperator, Value, ValueWithSpan,
 };
 
 use super::parse;
+use crate::numeric;
 
 /// The text of a literal number, with its sign.
 pub(super) fn number_in(expression: &Expr) -> Option<String> {
@@ -62,6 +64,40 @@ fn is_json_field(value: &Expr) -> bool {
     }
 }
 
+/// Whether a cast to the type drops letters or a part of a second.
+fn shortens(to: &DataType) -> bool {
+    matches!(
+        to,
+        DataType::Varchar(Some(_)) | DataType::Char(_) | DataType::Timestamp(Some(0 | 3), _)
+    )
+}
+
+/// Turns literals into casts, where DataFusion would read them inexactly.
+pub(super) fn adapt_literal(literal: &mut Expr) {
+    if let Expr::TypedString(TypedString { data_type, value, .. }) = literal
+        && shortens(data_type)
+    {
+        *literal = cast(Expr::Value(value.clone()), data_type.clone());
+    } else if let Some(text) = number_in(literal).filter(|text| is_long_fraction(text))
+        && let Ok(
+            ScalarValue::Decimal128(_, digits, scale) | ScalarValue::Decimal256(_, digits, scale),
+        ) = numeric::parse(&text)
+    {
+        let to = DataType::Numeric(ExactNumberInfo::PrecisionAndScale(digits.into(), scale.into()));
+        *literal = cast(Expr::value(Value::SingleQuotedString(text)), to);
+        repeat_cast(literal);
+    }
+}
+
+/// Whether a number has a point, no exponent, and more digits than a float keeps.
+fn is_long_fraction(number: &str) -> bool {
+    let digits = number.replace(['-', '.'], "");
+    number.contains('.')
+        && !number.contains(['e', 'E'])
+        && digits.trim_matches('0').len() > f64::DIGITS as usize
+}
+
+/// `None` if the cast is refused.
 pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
     match (&*to, value) {
         // DataFusion's has only 32 bits.
@@ -80,21 +116,23 @@ pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
                 literal.value = Value::HexStringLiteral(digits.to_owned());
             }
         }
+        (DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)), _) if shortens(element) => {
+            return None;
+        }
         // DataFusion ignores the length.
-        (
-            DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
-            | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })),
-            value,
-        ) => *value = parse(&format!("left(({value})::text, {length})"))?,
+        (DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. })), value) => {
+            *value = parse(&format!("left(({value})::text, {length})"))?;
+        }
+        (DataType::Char(Some(CharacterLength::IntegerLength { length, .. })), value) => {
+            *value = parse(&format!("rtrim(left(({value})::text, {length}))"))?;
+        }
         (DataType::Char(None), value) => *value = parse(&format!("left(({value})::text, 1)"))?,
-        // DataFusion cuts off the fraction.
+        // DataFusion cuts off the fraction, and that of each time beside the result.
         (&DataType::Timestamp(Some(decimals @ (0 | 3)), zone), value) => {
-            let (unit, time) = (
-                if decimals == 0 { "second" } else { "millisecond" },
-                DataType::Timestamp(Some(6), zone),
-            );
+            let unit = if decimals == 0 { "second" } else { "millisecond" };
+            *to = DataType::Timestamp(Some(6), zone);
             *value =
-                parse(&format!("date_trunc('{unit}', ({value})::{time} + interval '0.5 {unit}')"))?;
+                parse(&format!("date_trunc('{unit}', ({value})::{to} + interval '0.5 {unit}')"))?;
         }
         _ => {}
     }

@@ -1,0 +1,74 @@
+//! The distance of a `RANGE`, and the default of `lag` and `lead`. DataFusion casts both to the type of a column.
+
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::WindowFunctionParams;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, cast};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+
+use super::kernels::ensure_fits;
+use super::{Rewritten, has, rewrite};
+
+/// Those of a `RANGE` are texts until DataFusion casts them.
+fn distances(window: &WindowFunctionParams) -> impl Iterator<Item = &ScalarValue> {
+    use WindowFrameBound::{Following, Preceding};
+    let bounds = [&window.window_frame.start_bound, &window.window_frame.end_bound];
+    bounds.into_iter().filter_map(|bound| match bound {
+        Preceding(distance) | Following(distance) if distance.data_type().is_string() => {
+            Some(distance)
+        }
+        _ => None,
+    })
+}
+
+/// Runs before DataFusion adds its casts. All windows of a step must keep the same order.
+pub(super) fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let has_distance = |value: &Expr, _: &DFSchema| {
+        Ok(matches!(value, Expr::WindowFunction(call) if distances(&call.params).next().is_some()))
+    };
+    match matches!(node, LogicalPlan::Window(_)) && has(&node, has_distance)? {
+        true => rewrite(node, widen_order),
+        false => Ok(Transformed::no(node)),
+    }
+}
+
+/// A bound of a date would lose its hours, and a bound that overflows would take in the rows with `NULL`.
+fn widen_order(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    let Expr::WindowFunction(call) = &mut expression else {
+        return Ok(Transformed::no(expression));
+    };
+    let Some(key) = call.params.order_by.first_mut() else {
+        return Ok(Transformed::no(expression));
+    };
+    let wide = match key.expr.get_type(inputs)? {
+        of if of.is_integer() => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
+        DataType::Date32 => DataType::Timestamp(TimeUnit::Microsecond, None),
+        DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone),
+        other => other,
+    };
+    key.expr = cast(key.expr.clone(), wide.clone());
+    distances(&call.params).try_for_each(|distance| ensure_fits(&distance.to_array()?, &wide))?;
+    Ok(Transformed::yes(expression))
+}
+
+/// Runs after the other checks, which may change the value of a default.
+pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    if let Expr::WindowFunction(call) = &expression
+        && let ("lag" | "lead", [value, _, default]) = (call.fun.name(), &call.params.args[..])
+        && let Some(default) = constant(default)?
+    {
+        ensure_fits(&default.to_array()?, &value.get_type(inputs)?)?;
+    }
+    Ok(Transformed::no(expression))
+}
+
+fn constant(value: &Expr) -> Result<Option<ScalarValue>> {
+    if value.any_column_refs() {
+        return Ok(None);
+    }
+    let context = SimplifyContext::builder().with_current_time().build();
+    Ok(ExprSimplifier::new(context).simplify(value.clone())?.as_literal().cloned())
+}

@@ -6,6 +6,7 @@
 //! mesh_key   the mesh secret; see aspen-mesh-secret       replaced when another is given
 //! address    the UDP address that other members know      replaced when they know another
 //! forming    empty                                        until the cluster begun here has formed
+//! unused_key empty                                        until a node has started with the new key
 //! ```
 //!
 //! All are readable by their owner alone. If others can read a secret, that is mended before it is used.
@@ -77,6 +78,7 @@ const ID_FILE: &str = "node_id";
 const SECRET_FILE: &str = MESH_KEY_FILE;
 const ADDRESS_FILE: &str = "address";
 const FORMING_FILE: &str = "forming";
+const UNUSED_FILE: &str = "unused_key";
 const TOKENS_FILE: &str = "requires_tokens";
 
 /// A new secret.
@@ -110,8 +112,14 @@ impl Identity {
         has(folder, ID_FILE)
     }
 
-    /// The key of the node in a folder, which is created if there is none.
+    /// The key of the node in a folder, which is created if there is none. Refuses a key that has outlived its
+    /// folder.
     pub(crate) fn key(folder: &Path) -> Result<EntityKeypair, IdentityError> {
+        if !has(folder, KEY_FILE)? {
+            write(folder, UNUSED_FILE, "")?;
+        } else if !has(folder, UNUSED_FILE)? {
+            Self::ensure_started(folder)?;
+        }
         Ok(net_crypto::load_or_create(&folder.join(KEY_FILE), random)?.keypair)
     }
 
@@ -137,19 +145,13 @@ impl Identity {
         if joins {
             remove(folder, FORMING_FILE)?;
         } else if !has(folder, KEY_FILE)? {
-            // Before the key: a folder with a key and without this file waits to be added.
+            // Before the key: a node with a key and without this file waits to be added.
             write(folder, FORMING_FILE, "")?;
-        } else if settings.cookie.is_none()
-            && !has(folder, FORMING_FILE)?
-            && !has(folder, SECRET_FILE)?
-        {
-            // Without the secret it would not hear the members that could tell it of its loss.
-            Self::ensure_started(folder)?;
         }
         let forming = read(folder, FORMING_FILE)?;
-        let key = net_crypto::load_or_create(&folder.join(KEY_FILE), random)?;
+        let keypair = Self::key(folder)?;
         hide(folder, KEY_FILE)?;
-        let entity = key.keypair.entity_id();
+        let entity = keypair.entity_id();
         let stored = read(folder, ID_FILE)?
             .map(|text| text.trim().parse().map(MemberId))
             .transpose()
@@ -165,8 +167,9 @@ impl Identity {
                 id
             }
         };
+        remove(folder, UNUSED_FILE)?;
         let secrets = mesh_secrets(folder, settings)?;
-        Ok(Self { keypair: key.keypair, member_id, secrets, is_forming: forming.is_some() })
+        Ok(Self { keypair, member_id, secrets, is_forming: forming.is_some() })
     }
 
     /// Has a restored cluster derive its keys from the first secret of the old one, so that its daemons and

@@ -23,7 +23,7 @@ fn refusal(folder: &Path, flags: &[&str]) -> String {
 }
 
 /// Copies a folder, or the files and folders in it whose names begin with `prefix`.
-fn copy(from: &Path, to: &Path, prefix: &str) {
+pub(crate) fn copy(from: &Path, to: &Path, prefix: &str) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry.map(|entry| (entry.path(), entry.file_name())).unwrap();
@@ -99,10 +99,11 @@ fn a_voter_that_kept_only_its_key_is_refused_before_it_follows_or_votes() {
 
         let (bare, ticket) = (folder.path().join("bare"), paths[0].join("cluster-ticket.txt"));
         copy(&paths[1], &bare, "node_key");
-        for flags in [&["--existing"][..], &[]] {
+        let flags = ["--node-id", &id, "--bind-port", &port, "--ticket", ticket.to_str().unwrap()];
+        for flags in [&["--existing"][..], &[], &flags] {
             assert!(refusal(&bare, flags).contains("only node_key is left"));
         }
-        let flags = ["--node-id", &id, "--bind-port", &port, "--ticket", ticket.to_str().unwrap()];
+        copy(&paths[1], &bare, "node_id");
         let started = Node::start(&bare, &[&TIMING[..], &flags].concat());
         let (_, said) = started.map_or_else(|end| end, Node::wait);
         assert!(said.contains("cluster expunge") && !said.contains("leader=Some"), "{said}");

@@ -5,7 +5,8 @@ use std::fs;
 use tempfile::TempDir;
 
 use crate::cli::Cli;
-use crate::cluster::{join, start};
+use crate::cluster::{join, join_with, start};
+use crate::folders::copy;
 use crate::process::{Node, ticket, ticket_path, until};
 use crate::token_keys::{GUARD, signed, with};
 use crate::tokens::guarded;
@@ -95,4 +96,35 @@ fn health_names_a_member_that_was_down_until_it_starts_with_tokens() {
     assert!(refusal(&folder, "2", &[]).contains("its cluster requires tokens"));
     let _second = start(&folder, "2", &[GUARD]);
     until("the end of the report", || (!is_open()).then_some(()));
+}
+
+#[test]
+fn a_copy_from_before_the_rule_is_refused_by_a_voter_that_never_met_it() {
+    let folder = TempDir::new().unwrap();
+    let first = start(&folder, "1", &[]);
+    let (cli, admin) = (Cli::of(&first), signed(&folder, &first, "admin"));
+    let (second, second_id) = join(&folder, "2", &cli, &first);
+    let (address, old) = (second.field("udp"), folder.path().join("old"));
+    until("the learner's own log to list it", || {
+        (ticket(second.folder()).peers().len() == 2).then_some(())
+    });
+    second.stop();
+    copy(&folder.path().join("2"), &old, "");
+    first.stop();
+    let (first, second) = (start(&folder, "1", &[GUARD]), start(&folder, "2", &[GUARD]));
+    until("both members to be guarded", || {
+        let rows =
+            Cli::of(&first).run(&["--token", &admin, "kv", "scan", "_sys:token-rule/member/"]);
+        (rows.text().matches("/member/").count() == 2).then_some(())
+    });
+    second.stop();
+
+    let (cli, options) = (Cli::of(&first), ["--token", &admin]);
+    let (_third, third_id) = join_with(&folder, "3", &cli, &first, &[GUARD], &options);
+    let voters = [&first.field("node_id"), &second_id.to_string(), &third_id.to_string()];
+    with(&first, &admin, &["cluster", "change-membership", voters[0], voters[1], voters[2]]).json();
+    first.stop();
+    let started = Node::start(&old, &["--bind-port", address.rsplit(':').next().unwrap()]);
+    let (_, said) = started.map_or_else(|end| end, Node::wait);
+    assert!(said.contains("older data folder") && !said.contains("requires tokens now"), "{said}");
 }

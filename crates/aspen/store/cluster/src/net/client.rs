@@ -62,6 +62,8 @@ pub(crate) struct RaftDialer {
     pub blocking: Blocking,
     /// Time for one append: long enough for a slow disk, short enough to notice a dead peer.
     pub append_deadline: Duration,
+    /// Whether this node requires no tokens.
+    pub is_open: bool,
 }
 
 impl RaftNetworkFactory<Types> for RaftDialer {
@@ -147,7 +149,7 @@ impl RaftDialer {
         held: Held,
     ) -> impl Future<Output = Option<(Greeting, Option<Start>)>> + Send + use<> {
         let client = RaftClient { dialer: self.clone(), target, peer };
-        let request = RaftRequest::Greet { start, held };
+        let request = RaftRequest::Greet { start, held, is_open: self.is_open };
         let call = client.call(request, Class::Realtime, GREETING_INTERVAL);
         async move {
             match call.await {

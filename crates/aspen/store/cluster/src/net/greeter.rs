@@ -145,14 +145,14 @@ fn needed(members: &Membership, own: u64) -> usize {
 }
 
 impl Greeter {
-    /// A greeter of the process `own`. A node that has promised nothing takes part at once.
+    /// A greeter of the process `own`. Unless it `needs_welcome`, the node takes part at once.
     pub(crate) fn new(
         own: Start,
         state: StateMachine,
         dialer: RaftDialer,
         file: Arc<MemberFile>,
         blocking: Blocking,
-        has_promised: bool,
+        needs_welcome: bool,
     ) -> Self {
         let now = dialer.peers.clock.now();
         let starts = file.inspect(|record| {
@@ -160,7 +160,7 @@ impl Greeter {
             Starts::new(&record.starts, now)
         });
         let (gate, starts) = (Gate::default(), Mutex::new(starts));
-        if !has_promised {
+        if !needs_welcome {
             gate.open();
         }
         let (rival, stranger, callers) = Default::default();

@@ -106,6 +106,8 @@ choice! {
             start: Start,
             /// What it has by now.
             held: Held,
+            /// Whether it requires no tokens.
+            is_open: bool,
         } = 8,
         /// Belong to the sender's cluster from now on. The leader adds a node only after its answer.
         Join {
@@ -380,8 +382,12 @@ mod tests {
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07",
-                RaftRequest::Greet { start: start(), held: Held { next: 300, settled: 7 } },
+                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 01",
+                RaftRequest::Greet {
+                    start: start(),
+                    held: Held { next: 300, settled: 7 },
+                    is_open: true,
+                },
             ),
             ("0107e80705040209 01", RaftRequest::Join { is_return: true }),
         ]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use aspen_api::Level;
 use aspen_api::codec::Wire;
+use aspen_api::kv::ReadKey;
+use aspen_table::Only;
 use bytes::Bytes;
 use net_types::{EntityId, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -21,9 +23,11 @@ use super::message::{
 };
 use super::peers::Peers;
 use super::standing::SenderVerdict;
+use super::starts::Greeting;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
 use crate::room::DiskSpace;
+use crate::rows::{GUARDED_MEMBERS, TOKENS_REQUIRED};
 use crate::runtime::Blocking;
 use crate::snapshot::{ReceiveError, Receiver, SnapshotData, SnapshotFile, SnapshotId};
 use crate::state::Progress;
@@ -43,6 +47,8 @@ pub(crate) struct RaftService {
     pub blocking: Blocking,
     /// Until then no vote is given: before a restart this node may have promised a leader not to.
     pub votes_from: Instant,
+    /// The node had joined before this start, and has no log. It votes only after a leader has reached it.
+    pub resumes_join: bool,
     /// No vote is given once the log, on which votes depend, is damaged.
     pub condition: Arc<Condition>,
     /// Until it is welcome, the node answers nothing but greetings.
@@ -102,7 +108,10 @@ impl RaftService {
         if let RaftRequest::Join { .. } = frame.request {
             return Ok(RaftReply::Joined {});
         }
-        if let RaftRequest::Greet { start, held } = frame.request {
+        if let RaftRequest::Greet { start, held, is_open } = frame.request {
+            if is_open && self.was_guarded(from) {
+                return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
+            }
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
             return self.greeter.answer(members, (frame.sender, from), start, held).await;
@@ -118,19 +127,28 @@ impl RaftService {
         self.answer(frame.request).await
     }
 
+    fn has_members(&self) -> bool {
+        let server = self.raft.server_metrics();
+        server.borrow_watched().membership_config.membership().nodes().next().is_some()
+    }
+
+    /// Whether a node has required tokens. Its folder notes that, so only an older copy starts without them.
+    fn was_guarded(&self, node: EntityId) -> bool {
+        let Ok(view) = self.state.store().view() else { return false };
+        let exists =
+            |key| view.view().read(&ReadKey::newest(key)).is_ok_and(|row| row.item.is_some());
+        let keys = [TOKENS_REQUIRED.key(&Only), GUARDED_MEMBERS.key(&node.to_string())];
+        keys.into_iter().all(|key| key.is_ok_and(exists))
+    }
+
     /// Refuses messages of other clusters. A new node is asked to join before it is added, so any other
     /// message shows that it is a member which has lost its data. Its vote could undo acknowledged writes.
     async fn ensure_this_cluster(&self, frame: &RaftRequestFrame) -> Result<(), Refusal> {
         if self.peers.cluster() == frame.cluster {
             return Ok(());
         }
-        let has_members = {
-            let server = self.raft.server_metrics();
-            let metrics = server.borrow_watched();
-            metrics.membership_config.membership().nodes().next().is_some()
-        };
         match frame.request {
-            _ if has_members => Err(Refusal::OtherCluster),
+            _ if self.has_members() => Err(Refusal::OtherCluster),
             RaftRequest::Join { is_return: true } => Err(Refusal::LostData),
             RaftRequest::Join { is_return: false } => {
                 self.greeter.join(frame.cluster).await.map_err(|_| Refusal::Storage)
@@ -214,6 +232,7 @@ impl RaftService {
 
     fn may_vote(&self) -> Result<(), Refusal> {
         ensure(!self.condition.is_damaged(), || Refusal::Storage)?;
+        ensure(!self.resumes_join || self.has_members(), || Refusal::TooEarly)?;
         ensure(self.peers.clock.now() >= self.votes_from, || Refusal::TooEarly)
     }
 

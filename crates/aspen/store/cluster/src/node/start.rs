@@ -116,11 +116,22 @@ async fn build(
     };
     let peers = Arc::new(Peers::new(id, transport, clock.clone(), passed));
     let append_deadline = (2 * config.timing.lease()).max(MIN_APPEND_DEADLINE);
-    let dialer =
-        RaftDialer { peers: peers.clone(), store: store.clone(), spool, blocking, append_deadline };
+    let is_open = config.authorizer.trusts_mesh();
+    let dialer = RaftDialer {
+        peers: peers.clone(),
+        store: store.clone(),
+        spool,
+        blocking,
+        append_deadline,
+        is_open,
+    };
     let start = Start { opening: log.opening(), boot: random(), addr: config.addr.clone() };
-    let greeter =
-        Greeter::new(start, state.clone(), dialer.clone(), file, blocking, patience.is_some());
+    // A folder in which a join has begun may be a copy too.
+    let has_members = store.progress().membership.nodes().next().is_some();
+    let resumes_join =
+        !has_members && log.vote().is_none() && file.inspect(|record| record.cluster != 0);
+    let needs_welcome = patience.is_some() || resumes_join;
+    let greeter = Greeter::new(start, state.clone(), dialer.clone(), file, blocking, needs_welcome);
     let greeter = Arc::new(greeter);
     let raft = Raft::build(id, Arc::new(raft_config), dialer, log_store, state.clone());
     let raft = raft.await.map_err(of_start)?;
@@ -135,6 +146,7 @@ async fn build(
         top_level: config.top_level,
         blocking,
         votes_from: started_at + patience.unwrap_or_default(),
+        resumes_join,
         condition: Arc::default(),
         greeter: greeter.clone(),
     };

@@ -132,11 +132,16 @@ async fn rolling_restarts_lose_nothing_that_was_acknowledged() {
     }
 }
 
+fn content(disk: &dyn Disk, name: &str) -> Vec<u8> {
+    let file = disk.open(name).unwrap();
+    let mut bytes = vec![0; file.len().unwrap() as usize];
+    file.read_at(&mut bytes, 0).unwrap();
+    bytes
+}
+
 fn copy_files(from: &dyn Disk, to: &dyn Disk) {
     for name in from.list().unwrap() {
-        let file = from.open(&name).unwrap();
-        let mut bytes = vec![0; file.len().unwrap() as usize];
-        file.read_at(&mut bytes, 0).unwrap();
+        let bytes = content(from, &name);
         to.create(&name, bytes.len() as u64).unwrap().write_at(&bytes, 0).unwrap();
     }
 }
@@ -179,30 +184,42 @@ async fn a_copy_of_a_folder_is_refused_though_its_node_had_not_restarted_since()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_that_lost_its_folder_is_refused_by_a_voter_that_never_met_it() {
-    let mut cluster = TestCluster::unformed(3).await;
-    let first = cluster.nodes[&1].clone();
-    first.init().await.unwrap();
-    first.add_learner(MemberId(2), addr(2)).await.unwrap();
-    cluster.stop(2).await;
-    first.add_learner(MemberId(3), addr(3)).await.unwrap();
-    first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
-    cluster.stop(3).await;
-    cluster.start(2).await;
-    while put(&first, "k", "v").await.is_err() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+async fn a_voter_without_its_log_elects_no_voter_that_never_met_it() {
+    for has_joined in [false, true] {
+        let mut cluster = TestCluster::unformed(3).await;
+        let (first, disk) = (cluster.nodes[&1].clone(), cluster.disks[&2].clone());
+        first.init().await.unwrap();
+        let before = content(&disk, "member");
+        let early_copy = async {
+            while has_joined && content(&disk, "member") == before {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            copy(&disk)
+        };
+        let (empty, added) =
+            tokio::join!(biased; early_copy, first.add_learner(MemberId(2), addr(2)));
+        added.unwrap();
+        cluster.stop(2).await;
+        first.add_learner(MemberId(3), addr(3)).await.unwrap();
+        first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
+        cluster.stop(3).await;
+        cluster.start(2).await;
+        while put(&first, "k", "v").await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        cluster.stop(2).await;
+        cluster.stop(1).await;
+        cluster.disks.insert(2, empty);
+        cluster.start(3).await;
+        cluster.start(2).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert!(!cluster.nodes[&3].is_leader() && !cluster.nodes[&2].is_initialized());
+        cluster.start(1).await;
+        let refused = cluster.nodes[&2].refused().await;
+        assert!(matches!(refused, Refused::Outdated(_)), "{refused}");
+        let leader = cluster.leader().await;
+        assert_eq!(get(&cluster.nodes[&leader], "k").await.unwrap().as_deref(), Some("v"));
     }
-    cluster.stop(2).await;
-    cluster.stop(1).await;
-    cluster.disks.remove(&2);
-    cluster.start(3).await;
-    let refused = cluster.start(2).await.refused().await;
-    assert!(matches!(refused, Refused::Outdated(_)), "{refused}");
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    assert!(!cluster.nodes[&3].is_leader() && !cluster.nodes[&2].is_initialized());
-    cluster.start(1).await;
-    let leader = cluster.leader().await;
-    assert_eq!(get(&cluster.nodes[&leader], "k").await.unwrap().as_deref(), Some("v"));
 }
 
 #[tokio::test(start_paused = true)]

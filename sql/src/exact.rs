@@ -30,6 +30,9 @@ use datafusion::prelude::SessionContext;
 
 use functions::Check;
 
+/// The name of a function that returns its argument.
+pub(crate) const UNMERGED: &str = "unmerged";
+
 type Rule = Arc<dyn AnalyzerRule + Send + Sync>;
 type Rewritten<T> = Result<Transformed<T>>;
 
@@ -54,7 +57,10 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| times::prepare(it, inputs))?
             .transform_data(|it| quotients::prepare(it, inputs))
     };
-    let node = rewrite(node, floats::read_literals)?.data;
+    let node = rewrite(node, |it, inputs| {
+        times::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
+    })?
+    .data;
     let node = rewrite(node, all)?.data;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
 }
@@ -62,10 +68,12 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
 fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let node = rewrite(node, intervals::check)?;
     intervals::ensure_no_key(&node.data)?;
-    let numbers = |expression, inputs: &DFSchema| {
-        quotients::check(expression, inputs)?.transform_data(|it| check(it, inputs))
+    let values = |expression, inputs: &DFSchema| {
+        quotients::check(expression, inputs)?
+            .transform_data(|it| check(it, inputs))?
+            .transform_data(lists::keep_apart)
     };
-    node.transform_data(|node| rewrite(node, numbers))?
+    node.transform_data(|node| rewrite(node, values))?
         .transform_data(|node| rewrite(node, casts::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
         .transform_data(hide_grouping_keys)?

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 from decimal import Decimal
+from itertools import combinations
 
 import psycopg
 from harness import Case, postgres
@@ -102,7 +103,7 @@ class Numbers(Case):
             ("n FROM generate_series(1, 3) s(n) WHERE n = ANY(SELECT n FROM generate_series(2, 2) s(n))",),
         ])
         refused = [
-            ("lag(1, 1, 0.5) OVER ()",), ("unnest(%s)", [Decimal("1.5")]), ("1 WHERE 1 > ALL(SELECT version FROM kv)",),
+            ("lag(1, 1, 1.0) OVER ()",), ("lag(1, NULL::int) OVER ()",), ("unnest(%s)", [Decimal("1.5")]), ("1 WHERE 1 > ALL(SELECT version FROM kv)",),
             ("1 FROM kv a WHERE EXISTS (SELECT 1 FROM kv b WHERE b.key = a.key OFFSET 1)",),
             ("CASE interval '1 day' WHEN interval '24 hours' THEN 1 END",), ("x::float FROM (SELECT value->'n' AS x FROM kv) t",),
         ]
@@ -126,7 +127,7 @@ class Numbers(Case):
         self.assert_refused("more decimals", [
             ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"(x, 1) = ('1.259', 1) {row}",), (f"x = ANY(%s) {row}", ["1.259"]),
             (window.format(0.495),), (series.format("100", "n * 1.055"),),
-            ("lead(1, 1, 1.5::numeric) OVER ()",), ("(array[1.6] || 2.6)::int[]",),
+            ("lead(1::numeric(10, 2), 1, 1.004::numeric) OVER ()",), ("(array[1.6] || 2.6)::int[]",),
         ])
         self.assert_refused("not supported", [(f"x > ANY(%s) {row}", ["9", "10"]), ("* FROM generate_series(1, 2.5::bigint)",)])
 
@@ -134,6 +135,7 @@ class Numbers(Case):
         values = [
             "round(p * (1 + 0.19), 2)", "round(3 * 0.5 * p, 2)", "p * CASE WHEN p > 1 THEN 1.5 ELSE 1 END", "p + 1234567890123456.78",
             "p / 25 = 0.10000000000000000001", "p - p < 1e-20", "p - p < 1e-20::float", "coalesce(nullif(p, p), 1e-20::float)",
+            "extract(hour FROM time '07:00:00') * 0.1 = 0.7", "array[1e-20::float, p]", "10000000000000000.0 + 1",
             "p = ANY(array[2.5, 1])", "0.1::float + 0.2::float = 0.30000000000000004",
         ]
         self.assert_as_postgresql([(f"{value} FROM (VALUES (2.5::numeric(10, 2))) t(p)",) for value in values])
@@ -168,7 +170,10 @@ class Numbers(Case):
         tests = [f"(a, b) {operator} (1, 2)" for operator in ["=", "<>", "<", "<=", ">", ">="]]
         tests += ["(a, b) NOT IN ((1, 2), (3, 4), (5, 6))", "row(a + 0, b) IN (row(1, 2))", "a = ANY(array[]::int[])"]
         tests += [f"a {operator} {word}(array[b, 1])" for operator in ["=", "<>", "<", ">="] for word in ["ANY", "ALL"]]
+        lists = ["a IN (1, 3)", "a IN (b - 1, 7)", "a NOT IN (0, NULL)", "a NOT IN (4, 5)", "a = ANY(array[0] || 9)", "(a = 4 OR a = 5)", "(a = 0 OR a = 1)"]
+        tests += [f"{one} {word} {other}" for one, other in combinations(lists, 2) for word in ["AND", "OR"]]
         self.assert_as_postgresql([(f"{test} {pairs}",) for test in tests])
+        self.assert_as_postgresql([(f"a FROM (SELECT * {pairs} WHERE a IN (1, 3)) t WHERE a IN (b - 1, 7)",)])
         self.assert_refused("not supported", [(f"(a, b) IS NULL {pairs}",)])
 
     def test_times_keep_their_hours_and_fractions(self):
@@ -178,6 +183,7 @@ class Numbers(Case):
             *((f"extract({unit} FROM {of})",) for unit in ["second", "millisecond"] for of in [long, "timestamp '1960-01-01 00:00:01.25'"]),
             ("extract(minute FROM time '05:30:00') / 60",), ("timestamp(0) '2020-01-01 00:00:00.7' - interval '1 millisecond'",),
             ("count(*) FROM generate_series(now(), now(), interval '1 day') s(x) WHERE x = now()",), ("generate_series(1, 3)",),
+            ("generate_series(date '2020-01-01', date '2020-01-05', interval '36 hours')::timestamp",),
             ("count(*) FROM generate_series(current_date - interval '2 days', current_date, interval '1 day')",),
         ])
         self.it.load({"timed": "1"})

@@ -22,7 +22,10 @@ fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
             results.chain(&mut case.else_expr).map(|result| &mut **result).collect()
         }
         Expr::ScalarFunction(call)
-            if matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif") =>
+            if matches!(
+                call.name(),
+                "coalesce" | "greatest" | "least" | "nullif" | "make_array"
+            ) =>
         {
             call.args.iter_mut().collect()
         }
@@ -52,6 +55,8 @@ pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritte
     }
     for value in values {
         if let Some(ScalarValue::Float64(Some(float))) = value.as_literal()
+            // A larger one was written with an exponent.
+            && float.abs() < 1e15
             && let Ok(exact @ ScalarValue::Decimal128(..)) = numeric::parse(&float.to_string())
         {
             *value = lit(exact);

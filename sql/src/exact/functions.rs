@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
+use super::UNMERGED;
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
 use crate::error::{fail, wrap};
 
@@ -56,10 +57,12 @@ pub(super) enum Check {
     Nanoseconds,
     /// Passes its first operand on. A random second one hides from the optimiser that it is constant or sorted.
     Opaque,
+    /// Passes a condition on, and keeps the optimiser from merging it with another.
+    Unmerged,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -74,6 +77,7 @@ impl Check {
         Self::Years,
         Self::Nanoseconds,
         Self::Opaque,
+        Self::Unmerged,
     ];
 
     fn name(self) -> &'static str {
@@ -92,6 +96,7 @@ impl Check {
             Self::Days => "checked_days",
             Self::Length => "checked_length",
             Self::Opaque => "opaque",
+            Self::Unmerged => UNMERGED,
         }
     }
 
@@ -170,7 +175,7 @@ impl ScalarUDFImpl for Checked {
             (Check::Negate, [value]) => unary(value, |array| numeric::neg(array)),
             (Check::Digits, [value]) => unary(value, kernels::check_digits),
             (Check::Days, [value]) => unary(value, kernels::split_days),
-            (Check::Opaque, [value, _]) => Ok(value.clone()),
+            (Check::Opaque | Check::Unmerged, [value, ..]) => Ok(value.clone()),
             (Check::Plain, [value]) => unary(value, kernels::plain),
             (Check::Length, [value]) => unary(value, kernels::normalize),
             (Check::Years, [value]) => unary(value, kernels::years_as_days),

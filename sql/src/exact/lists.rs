@@ -1,10 +1,10 @@
-//! `ANY` and `ALL` of an array.
+//! `IN` of a list, and `ANY` and `ALL` of an array.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_nested::expr_fn::{array_empty, array_has};
-use datafusion::logical_expr::{Expr, ExprSchemable, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast};
 
 use super::Rewritten;
 use super::functions::Check;
@@ -44,4 +44,22 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         _ => {}
     }
     Ok(Transformed::no(expression))
+}
+
+/// The optimiser intersects two lists for the same value by the texts of their items, and forgets `NULL`. It
+/// also makes such lists from arrays, and from `x = 1 OR x = 2`.
+pub(super) fn keep_apart(mut expression: Expr) -> Rewritten<Expr> {
+    let list = match &mut expression {
+        Expr::BinaryExpr(either)
+            if either.op == Operator::Or
+                && matches!(&*either.right, Expr::BinaryExpr(test) if test.op == Operator::Eq) =>
+        {
+            &mut *either.right
+        }
+        Expr::InList(_) => &mut expression,
+        Expr::ScalarFunction(call) if call.name() == "array_has" => &mut expression,
+        _ => return Ok(Transformed::no(expression)),
+    };
+    *list = Check::Unmerged.of([std::mem::take(list)]);
+    Ok(Transformed::yes(expression))
 }

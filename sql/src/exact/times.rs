@@ -3,7 +3,7 @@
 use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::functions::datetime::expr_fn::date_part;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast, lit};
@@ -11,6 +11,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast, lit};
 use super::functions::Check;
 use super::{Rewritten, has};
 use crate::error::refuse;
+
+const TIME: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
 fn is_span(of: &DataType) -> bool {
     matches!(of, DataType::Interval(_) | DataType::Duration(_))
@@ -23,6 +25,18 @@ fn extraction(expression: &Expr) -> Option<(&str, &Expr)> {
     Some((unit.as_literal()?.try_as_str()??.trim_matches(['\'', '"']), time))
 }
 
+/// Whole units are numerics, as in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
+pub(super) fn as_numeric(expression: Expr) -> Transformed<Expr> {
+    let has_fraction = |unit: &str| {
+        unit.eq_ignore_ascii_case("epoch")
+            || matches!(unit.parse(), Ok(IntervalUnit::Second | IntervalUnit::Millisecond))
+    };
+    match extraction(&expression).is_some_and(|(unit, _)| !has_fraction(unit)) {
+        true => Transformed::yes(cast(expression, DataType::Decimal128(11, 0))),
+        false => Transformed::no(expression),
+    }
+}
+
 /// Runs before DataFusion adds its casts, because it changes types.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     if let Some((unit, time)) = extraction(&expression) {
@@ -33,6 +47,12 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             let operands = call.args.clone();
             return Ok(Transformed::yes(Check::Bin.of([vec![expression], operands].concat())));
         }
+        Expr::ScalarFunction(call) if matches!(call.name(), "generate_series" | "range") => {
+            return expression.map_children(|end| match end.get_type(inputs)? {
+                DataType::Date32 => Ok(Transformed::yes(cast(end, TIME))),
+                _ => Ok(Transformed::no(end)),
+            });
+        }
         Expr::BinaryExpr(both) if both.op.is_numerical_operators() => {
             match (both.left.get_type(inputs)?, both.right.get_type(inputs)?) {
                 (DataType::Date32, other) if is_span(&other) => &mut *both.left,
@@ -42,11 +62,10 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         _ => return Ok(Transformed::no(expression)),
     };
-    *date = cast(date.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
+    *date = cast(date.clone(), TIME);
     Ok(Transformed::yes(expression))
 }
 
-/// Whole units are numerics, as in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
 fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {
     let of = time.get_type(inputs)?;
     let is_epoch = unit.eq_ignore_ascii_case("epoch");
@@ -60,14 +79,12 @@ fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {
         false => date_part(lit("nanosecond"), time),
     };
     let float = |value| cast(value, DataType::Float64);
-    let whole = |value| cast(value, DataType::Decimal128(11, 0));
     Ok(match unit.parse() {
         Ok(IntervalUnit::Second) => float(nanoseconds(time)) / lit(1e9),
         Ok(IntervalUnit::Millisecond) => float(nanoseconds(time)) / lit(1e6),
-        Ok(IntervalUnit::Microsecond) => whole(nanoseconds(time) / lit(1000_i64)),
-        Ok(IntervalUnit::Nanosecond) => whole(nanoseconds(time)),
-        _ if is_epoch => date_part(lit(unit), time),
-        _ => whole(date_part(lit(unit), time)),
+        Ok(IntervalUnit::Microsecond) => nanoseconds(time) / lit(1000_i64),
+        Ok(IntervalUnit::Nanosecond) => nanoseconds(time),
+        _ => date_part(lit(unit), time),
     })
 }
 

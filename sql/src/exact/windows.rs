@@ -11,6 +11,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use super::kernels::ensure_fits;
 use super::{Rewritten, has, rewrite};
+use crate::error::refuse;
 
 /// Those of a `RANGE` are texts until DataFusion casts them.
 fn distances(window: &WindowFunctionParams) -> impl Iterator<Item = &ScalarValue> {
@@ -57,10 +58,21 @@ fn widen_order(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
 /// Runs after the other checks, which may change the value of a default.
 pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     if let Expr::WindowFunction(call) = &expression
-        && let ("lag" | "lead", [value, _, default]) = (call.fun.name(), &call.params.args[..])
-        && let Some(default) = constant(default)?
+        && let ("lag" | "lead", [value, offset, default @ ..]) =
+            (call.fun.name(), &call.params.args[..])
     {
-        ensure_fits(&default.to_array()?, &value.get_type(inputs)?)?;
+        if constant(offset)?.is_some_and(|offset| offset.is_null()) {
+            return refuse("NULL as the offset of lag or lead");
+        }
+        if let [default] = default
+            && let Some(default) = constant(default)?
+        {
+            let (of, own) = (value.get_type(inputs)?, default.data_type());
+            if of.is_integer() && own.is_numeric() && !own.is_integer() {
+                return refuse("a default with decimals for integers. Cast the values");
+            }
+            ensure_fits(&default.to_array()?, &of)?;
+        }
     }
     Ok(Transformed::no(expression))
 }

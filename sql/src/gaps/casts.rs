@@ -76,6 +76,7 @@ fn shortens(to: &DataType) -> bool {
 pub(super) fn adapt_literal(literal: &mut Expr) {
     if let Expr::TypedString(TypedString { data_type, value, .. }) = literal
         && shortens(data_type)
+        && *data_type != DataType::Char(None)
     {
         *literal = cast(Expr::Value(value.clone()), data_type.clone());
     } else if let Some(text) = number_in(literal).filter(|text| is_long_fraction(text))
@@ -91,10 +92,10 @@ pub(super) fn adapt_literal(literal: &mut Expr) {
 
 /// Whether a number has a point, no exponent, and more digits than a float keeps.
 fn is_long_fraction(number: &str) -> bool {
-    let digits = number.replace(['-', '.'], "");
+    let digits = number.trim_end_matches('0').replace(['-', '.'], "");
     number.contains('.')
         && !number.contains(['e', 'E'])
-        && digits.trim_matches('0').len() > f64::DIGITS as usize
+        && digits.trim_start_matches('0').len() > f64::DIGITS as usize
 }
 
 /// `None` if the cast is refused.

@@ -195,7 +195,8 @@ impl RaftClient {
             let complaint = match reason {
                 Refusal::NotMember => Some(
                     "does not count this node among the members; if it was removed or expunged, \
-                     stop it: it comes back with an empty data folder",
+                     stop it: it comes back with an empty data folder. Otherwise that node runs on an old \
+                     copy of its folder",
                 ),
                 Refusal::OtherCluster => Some(
                     "belongs to another cluster, though both have the same mesh secret: one of the \

@@ -37,7 +37,7 @@ const AGAIN: Duration = Duration::from_millis(200);
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Voters that are greeted at the same time.
 const GREETED_AT_ONCE: usize = 16;
-/// Members that this node does not know and that have called it while its gate was closed.
+/// Callers that wait for a greeting.
 const MAX_CALLERS: usize = 16;
 
 /// Why a node takes no part any more.
@@ -228,11 +228,24 @@ impl Greeter {
         if self.gate.is_open() {
             return Ok(());
         }
+        self.greet_later(sender, from);
+        Err(Refusal::TooEarly)
+    }
+
+    /// Notes a caller of this cluster that is no member here: this folder may be a copy from before it joined.
+    /// With tokens its word cannot count, since a former member could then stop every node.
+    pub(super) fn note_unknown(&self, sender: u64, from: EntityId) {
+        // Its welcome must not open the gate.
+        if self.dialer.is_open && self.gate.is_open() {
+            self.greet_later(sender, from);
+        }
+    }
+
+    fn greet_later(&self, sender: u64, from: EntityId) {
         let mut callers = lock(&self.callers);
         if callers.len() < MAX_CALLERS {
             callers.insert(sender, from);
         }
-        Err(Refusal::TooEarly)
     }
 
     /// Answers a greeting. Nodes that are not members here have nothing to fear from this node.
@@ -386,7 +399,7 @@ impl Greeter {
         }
     }
 
-    /// The voters apart from this node, and the nodes that have called it while its gate was closed.
+    /// The voters apart from this node, and the callers that wait for a greeting.
     fn others(&self, members: &Membership) -> BTreeMap<u64, PeerAddr> {
         let voters: BTreeSet<u64> = members.voter_ids().collect();
         let known = members.nodes().filter(|(id, _)| voters.contains(id));

@@ -117,7 +117,10 @@ impl RaftService {
             return self.greeter.answer(members, (frame.sender, from), start, held).await;
         }
         ensure(self.is_within_reach(&frame.request), || Refusal::Malformed)?;
-        ensure(self.is_heard(&frame, from).await, || Refusal::NotMember)?;
+        if !self.is_heard(&frame, from).await {
+            self.greeter.note_unknown(frame.sender, from);
+            return Err(Refusal::NotMember);
+        }
         let has_entries = matches!(
             frame.request,
             RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. }

@@ -59,6 +59,11 @@ pub(crate) fn check(statement: &Statement, state: &SessionState) -> Result<()> {
         if early.as_literal().is_none() {
             continue;
         }
+        let exact =
+            state.optimize(&LogicalPlanBuilder::empty(true).project([value.clone()])?.build()?)?;
+        if exact.schema().fields().iter().any(|field| field.data_type().is_decimal()) {
+            return refuse("a numeric as an argument in FROM. Cast it to bigint");
+        }
         let differs = binary_expr(value, Operator::IsDistinctFrom, early);
         let test = state.optimize(&LogicalPlanBuilder::empty(true).filter(differs)?.build()?)?;
         if !matches!(test, LogicalPlan::EmptyRelation(rows) if !rows.produce_one_row) {

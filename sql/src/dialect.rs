@@ -1,9 +1,10 @@
 //! Parses SQL.
 
+use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement, visit_expressions_mut};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
@@ -50,9 +51,38 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
         {
             *statement = Parser::new(&dialect).try_with_sql(OWN_TABLES)?.parse_statement()?;
         }
+        if end_distinctions(statement) {
+            *statement =
+                Parser::new(&dialect).try_with_sql(&statement.to_string())?.parse_statement()?;
+        }
         crate::gaps::adapt(statement)?;
     }
     Ok((statements, needs_catalog))
+}
+
+/// The parser reads `a IS DISTINCT FROM b AND c` as `a IS DISTINCT FROM (b AND c)`. This puts the comparison in
+/// parentheses. Returns whether it did: the operators around it then need another parse.
+fn end_distinctions(statement: &mut Statement) -> bool {
+    use BinaryOperator::{And, Or};
+    let mut is_changed = false;
+    let _ = visit_expressions_mut(statement, |test| {
+        let (compare, left, right): (fn(_, _) -> Expr, _, _) = match test {
+            Expr::IsDistinctFrom(left, right) => (Expr::IsDistinctFrom, left, right),
+            Expr::IsNotDistinctFrom(left, right) => (Expr::IsNotDistinctFrom, left, right),
+            _ => return ControlFlow::<()>::Continue(()),
+        };
+        if matches!(**right, Expr::BinaryOp { op: And | Or, .. }) {
+            let mut all = (**right).clone();
+            let mut first = &mut all;
+            while let Expr::BinaryOp { op: And | Or, left, .. } = first {
+                first = left;
+            }
+            *first = Expr::Nested(compare(left.clone(), first.clone().into()).into());
+            (*test, is_changed) = (all, true);
+        }
+        ControlFlow::Continue(())
+    });
+    is_changed
 }
 
 /// The tokenizer takes the `>-` of `seq>-1` for one operator.

@@ -96,6 +96,12 @@ impl VisitorMut for Adapter {
                     "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
                 );
             }
+            // PostgreSQL applies the sign first.
+            Expr::UnaryOp { op: UnaryOperator::Minus, expr }
+                if matches!(**expr, Expr::BinaryOp { op: BinaryOperator::PGExp, .. }) =>
+            {
+                return Break("a minus sign before ^. Add parentheses");
+            }
             // Here DataFusion would give one array.
             Expr::Function(call)
                 if call.name.to_string().eq_ignore_ascii_case("generate_series") =>

@@ -49,7 +49,7 @@ class Clients(Case):
             ("SELECT count(*) FROM (VALUES (1), (2)) a(x) WHERE x NOT IN (SELECT y FROM (VALUES (1), (NULL)) b(y))", None),
         ]
         refused = [
-            "'abc' SIMILAR TO 'b'", "1 EXCEPT ALL SELECT 1", "* FROM kv TABLESAMPLE bernoulli(1)", "to_char(now(), 'YYYY')",
+            "'abc' SIMILAR TO 'b'", "-2^2", "1 EXCEPT ALL SELECT 1", "* FROM kv TABLESAMPLE bernoulli(1)", "to_char(now(), 'YYYY')",
             "sum(interval '1 hour')", "extract(hour FROM sum(now() - time)) FROM kv_history",
             "max(interval '1 hour')", "1 FROM kv a WHERE EXISTS (SELECT max(version) FROM kv b WHERE b.key = a.value)", "+".join("1" * 300),
             "1 WHERE 3 NOT IN (SELECT lease_id FROM kv)", "1 FROM kv WHERE key = 'a' OR version NOT IN (SELECT lease_id FROM kv)",

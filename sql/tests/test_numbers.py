@@ -130,6 +130,7 @@ class Numbers(Case):
             ("lead(1::numeric(10, 2), 1, 1.004::numeric) OVER ()",), ("(array[1.6] || 2.6)::int[]",),
         ])
         self.assert_refused("not supported", [(f"x > ANY(%s) {row}", ["9", "10"]), ("* FROM generate_series(1, 2.5::bigint)",)])
+        self.assert_refused("Cast it to bigint", [("* FROM generate_series(1, extract(day FROM current_date))",)])
 
     def test_a_literal_beside_a_numeric_is_exact(self):
         values = [
@@ -170,6 +171,7 @@ class Numbers(Case):
         tests = [f"(a, b) {operator} (1, 2)" for operator in ["=", "<>", "<", "<=", ">", ">="]]
         tests += ["(a, b) NOT IN ((1, 2), (3, 4), (5, 6))", "row(a + 0, b) IN (row(1, 2))", "a = ANY(array[]::int[])"]
         tests += [f"a {operator} {word}(array[b, 1])" for operator in ["=", "<>", "<", ">="] for word in ["ANY", "ALL"]]
+        tests += ["a = 3 AND a IS DISTINCT FROM b OR NOT (a > 0) IS NOT DISTINCT FROM true AND b IS DISTINCT FROM 2 AND true"]
         lists = ["a IN (1, 3)", "a IN (b - 1, 7)", "a NOT IN (0, NULL)", "a NOT IN (4, 5)", "a = ANY(array[0] || 9)", "(a = 4 OR a = 5)", "(a = 0 OR a = 1)"]
         tests += [f"{one} {word} {other}" for one, other in combinations(lists, 2) for word in ["AND", "OR"]]
         self.assert_as_postgresql([(f"{test} {pairs}",) for test in tests])

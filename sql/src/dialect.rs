@@ -12,7 +12,7 @@ use datafusion_postgres::datafusion_pg_catalog::sql::PostgresCompatibilityParser
 use net_sql_wire::ErrorKind;
 use net_sql_wire::limits::MAX_QUERY_BYTES;
 
-use crate::error::fail;
+use crate::error::{fail, refuse};
 
 const OWN_TABLES: &str =
     "SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1";
@@ -51,9 +51,18 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
         {
             *statement = Parser::new(&dialect).try_with_sql(OWN_TABLES)?.parse_statement()?;
         }
+        let original = statement.clone();
         if end_distinctions(statement) {
-            *statement =
-                Parser::new(&dialect).try_with_sql(&statement.to_string())?.parse_statement()?;
+            let again = |it: &Statement| {
+                Parser::new(&dialect).try_with_sql(&it.to_string())?.parse_statement()
+            };
+            // The printer loses some quotes, and a text could then be read as SQL.
+            if again(&original).ok() != Some(original) {
+                return refuse(
+                    "IS DISTINCT FROM before AND or OR in this query. Put it in parentheses",
+                );
+            }
+            *statement = again(statement)?;
         }
         crate::gaps::adapt(statement)?;
     }

@@ -9,7 +9,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DateTimeField, Expr, Ident, Interval, Query, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, Statement, TableFactor, UnaryOperator, VisitMut, VisitorMut,
+    SetQuantifier, Statement, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
+    visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -106,7 +107,7 @@ impl VisitorMut for Adapter {
             Expr::Function(call)
                 if call.name.to_string().eq_ignore_ascii_case("generate_series") =>
             {
-                let Some(rows) = parse(&format!("unnest({call})")) else {
+                let Some(rows) = fill("unnest($1)", &[expression]) else {
                     return Break("generate_series outside of FROM");
                 };
                 *expression = rows;
@@ -125,11 +126,10 @@ impl VisitorMut for Adapter {
                 return Break("#> and #>>. Write the path as value->'a'->>'b'");
             }
             Expr::AtTimeZone { timestamp, time_zone } => {
-                let call = format!(
-                    "{}({timestamp}, {timestamp} AT TIME ZONE {time_zone})",
-                    AtTimeZone::NAME
-                );
-                let Some(call) = parse(&call) else { return Break("this use of AT TIME ZONE") };
+                let template = format!("{}($1, $1 AT TIME ZONE $2)", AtTimeZone::NAME);
+                let Some(call) = fill(&template, &[timestamp, time_zone]) else {
+                    return Break("this use of AT TIME ZONE");
+                };
                 *expression = call;
             }
             Expr::AnyOp { left, compare_op: op @ BinaryOperator::Eq, right, .. }
@@ -175,8 +175,20 @@ fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
     pairs.into_iter().find(|(of, _)| of == comparison).map(|(_, opposite)| opposite)
 }
 
-fn parse(expression: &str) -> Option<Expr> {
-    Parser::new(&PostgreSqlDialect {}).try_with_sql(expression).ok()?.parse_expr().ok()
+/// The template with the values in place of `$1` and `$2`. Values are never printed: that would lose quotes.
+fn fill(template: &str, values: &[&Expr]) -> Option<Expr> {
+    let mut filled =
+        Parser::new(&PostgreSqlDialect {}).try_with_sql(template).ok()?.parse_expr().ok()?;
+    let _ = visit_expressions_mut(&mut filled, |place| {
+        if let Expr::Value(literal) = place
+            && let Value::Placeholder(name) = &literal.value
+            && let Some((_, value)) = ["$1", "$2"].iter().zip(values).find(|(it, _)| *it == name)
+        {
+            *place = (*value).clone();
+        }
+        Continue::<()>(())
+    });
+    Some(filled)
 }
 
 fn repeat_casts(body: &mut SetExpr) {

@@ -122,7 +122,7 @@ class Numbers(Case):
             ("* FROM (VALUES ('1.005'::numeric(10, 2)), ('0.04'), (1.5::int)) v",), (window.format(0.5),),
             (series.format("100::float", "n * 1.055"),), (series.format("100::bigint", "(n * 1.055)::bigint"),),
             (f"x * 1.19, x + 0.001, x = ANY(array['1.259']::numeric(10, 2)[]) {row}",), ("2.5::int, (-1.5)::bigint, avg(n)::int FROM (VALUES (1), (2)) v(n)",),
-            ("'abc'::varchar(2)",), ("timestamp '2020-01-01 00:00:00.7'::timestamp(0)",),
+            ("'abc'::varchar(2)",), ("'a''''b\\''c'::varchar(9)",), ("timestamp '2020-01-01 00:00:00.7'::timestamp(0)",),
         ])
         self.assert_refused("more decimals", [
             ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"(x, 1) = ('1.259', 1) {row}",), (f"x = ANY(%s) {row}", ["1.259"]),
@@ -176,7 +176,7 @@ class Numbers(Case):
         tests += [f"{one} {word} {other}" for one, other in combinations(lists, 2) for word in ["AND", "OR"]]
         self.assert_as_postgresql([(f"{test} {pairs}",) for test in tests])
         self.assert_as_postgresql([(f"a FROM (SELECT * {pairs} WHERE a IN (1, 3)) t WHERE a IN (b - 1, 7)",)])
-        self.assert_refused("not supported", [(f"(a, b) IS NULL {pairs}",)])
+        self.assert_refused("not supported", [(f"(a, b) IS NULL {pairs}",), ("'a''''b' IS DISTINCT FROM 'a' AND true",)])
 
     def test_times_keep_their_hours_and_fractions(self):
         long = "timestamp '2020-01-01 20:00:01.25' - timestamp '2020-01-01 00:00:00'"

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     TypedString, UnaryOperator, Value, ValueWithSpan,
 };
 
-use super::parse;
+use super::fill;
 use crate::numeric;
 
 /// The text of a literal number, with its sign.
@@ -122,18 +122,18 @@ pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
         }
         // DataFusion ignores the length.
         (DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. })), value) => {
-            *value = parse(&format!("left(({value})::text, {length})"))?;
+            *value = fill(&format!("left($1::text, {length})"), &[value])?;
         }
         (DataType::Char(Some(CharacterLength::IntegerLength { length, .. })), value) => {
-            *value = parse(&format!("rtrim(left(({value})::text, {length}))"))?;
+            *value = fill(&format!("rtrim(left($1::text, {length}))"), &[value])?;
         }
-        (DataType::Char(None), value) => *value = parse(&format!("left(({value})::text, 1)"))?,
+        (DataType::Char(None), value) => *value = fill("left($1::text, 1)", &[value])?,
         // DataFusion cuts off the fraction, and that of each time beside the result.
         (&DataType::Timestamp(Some(decimals @ (0 | 3)), zone), value) => {
             let unit = if decimals == 0 { "second" } else { "millisecond" };
             *to = DataType::Timestamp(Some(6), zone);
             *value =
-                parse(&format!("date_trunc('{unit}', ({value})::{to} + interval '0.5 {unit}')"))?;
+                fill(&format!("date_trunc('{unit}', $1::{to} + interval '0.5 {unit}')"), &[value])?;
         }
         _ => {}
     }

@@ -183,6 +183,7 @@ class Numbers(Case):
         self.assert_as_postgresql([
             ("date '2020-01-01' - interval '1 hour'",), ("extract(epoch FROM interval '1001 years 1 month')",),
             *((f"extract({unit} FROM {of})",) for unit in ["second", "millisecond"] for of in [long, "timestamp '1960-01-01 00:00:01.25'"]),
+            ("extract(hour FROM timestamp '2020-01-01 01:00:00' AT TIME ZONE 'Europe/Berlin')",),
             ("extract(minute FROM time '05:30:00') / 60",), ("timestamp(0) '2020-01-01 00:00:00.7' - interval '1 millisecond'",),
             ("count(*) FROM generate_series(now(), now(), interval '1 day') s(x) WHERE x = now()",), ("generate_series(1, 3)",),
             ("generate_series(date '2020-01-01', date '2020-01-05', interval '36 hours')::timestamp",),

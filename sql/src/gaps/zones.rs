@@ -6,11 +6,16 @@ use datafusion::error::Result;
 use datafusion::functions::datetime::expr_fn::to_local_time;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility, cast,
 };
 
 use crate::error::refuse;
 use crate::tables::UTC;
+
+/// With its own zone, an instant would show that zone's hours to `extract` and `date_trunc`.
+fn instant() -> DataType {
+    DataType::Timestamp(TimeUnit::Nanosecond, Some(UTC.into()))
+}
 
 /// Takes a time, and DataFusion's result of `AT TIME ZONE` for it. That is right for a local time. An instant
 /// must become a local time instead.
@@ -42,7 +47,7 @@ impl ScalarUDFImpl for AtTimeZone {
             {
                 refuse("an offset as a time zone. Use a name, such as 'Europe/Berlin'")
             }
-            [DataType::Timestamp(_, None), instant] => Ok(instant.clone()),
+            [DataType::Timestamp(_, None), _] => Ok(instant()),
             [DataType::Timestamp(..), _] => Ok(DataType::Timestamp(TimeUnit::Nanosecond, None)),
             _ => refuse("AT TIME ZONE for this type. Cast the value to timestamp or timestamptz"),
         }
@@ -57,7 +62,7 @@ impl ScalarUDFImpl for AtTimeZone {
             return refuse(Self::NAME);
         };
         Ok(ExprSimplifyResult::Simplified(match context.get_data_type(time)? {
-            DataType::Timestamp(_, None) => zoned,
+            DataType::Timestamp(_, None) => cast(zoned, instant()),
             _ => to_local_time(vec![zoned]),
         }))
     }

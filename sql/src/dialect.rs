@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement, visit_expressions_mut};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use datafusion_postgres::datafusion_pg_catalog::sql::PostgresCompatibilityParser;
@@ -38,6 +39,9 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
     let tokens =
         Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(ParserError::from)?;
     let needs_catalog = tokens.iter().any(|it| is_about_catalog(&it.token));
+    let has_distinct = tokens
+        .iter()
+        .any(|it| matches!(&it.token, Token::Word(word) if word.keyword == Keyword::DISTINCT));
     // That parser replaces difficult subqueries by NULL, so it must not see queries about data.
     let mut statements = match needs_catalog {
         true => CATALOG_PARSER.parse(sql)?,
@@ -51,8 +55,9 @@ pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
         {
             *statement = Parser::new(&dialect).try_with_sql(OWN_TABLES)?.parse_statement()?;
         }
-        let original = statement.clone();
-        if end_distinctions(statement) {
+        if let Some(original) = has_distinct.then(|| statement.clone())
+            && end_distinctions(statement)
+        {
             let again = |it: &Statement| {
                 Parser::new(&dialect).try_with_sql(&it.to_string())?.parse_statement()
             };

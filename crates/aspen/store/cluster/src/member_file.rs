@@ -1,7 +1,7 @@
 //! The file `member` of a data folder: whose folder it is, and what ties its parts together.
 //!
 //! ```text
-//! magic "ASPENMBR" · version u32 = 4 · record · CRC-32 of everything before it
+//! magic "ASPENMBR" · version u32 = 5 · record · CRC-32 of everything before it
 //! ```
 //!
 //! Invariant: the file is replaced as a whole, and is durable once [`MemberFile::write`] returns.
@@ -47,6 +47,10 @@ record! {
         pub starts: Vec<KnownStart> [MAX_CLUSTER_PEERS],
         /// A time that the members have agreed on, in Unix milliseconds; 0 for none.
         pub agreed_ms: u64,
+        /// The highest log index of a membership that the node has known.
+        pub members_at: u64,
+        /// Random bytes for the node's receipts. They never leave the folder.
+        pub secret: Bytes [32],
     }
 }
 
@@ -63,6 +67,8 @@ impl MemberRecord {
             is_outdated,
             starts: Vec::new(),
             agreed_ms: 0,
+            members_at: 0,
+            secret: (0..4).flat_map(|_| random().to_le_bytes()).collect(),
         }
     }
 }
@@ -168,7 +174,7 @@ mod tests {
 
     fn sample() -> MemberRecord {
         let start = Start { opening: 2, boot: 9, addr: addr(1) };
-        let starts = vec![KnownStart { node: 4, start, settled: 8 }];
+        let starts = vec![KnownStart { node: 4, start, settled: 8, receipt: None }];
         let (node, entity) = (MemberId(3), entity(5));
         MemberRecord {
             node,
@@ -179,6 +185,8 @@ mod tests {
             is_outdated: true,
             starts,
             agreed_ms: 10,
+            members_at: 11,
+            secret: Bytes::from_static(&[12]),
         }
     }
 
@@ -187,7 +195,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520400000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 0a"
+            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

@@ -28,6 +28,7 @@ use openraft::{OptionalSend, RPCTypes};
 use super::message::{RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal};
 use super::peers::{Peers, REPORT_COUNTS};
 use super::pipeline::{Pipeline, RpcError};
+use super::receipt::Receipt;
 use super::starts::{Greeting, Held, Start};
 use super::transport::TransportError;
 use crate::limits::{GREETING_INTERVAL, SNAPSHOT_PART_BYTES};
@@ -147,9 +148,10 @@ impl RaftDialer {
         peer: PeerAddr,
         start: Start,
         held: Held,
+        (receipt, returned): (Receipt, Option<Receipt>),
     ) -> impl Future<Output = Option<(Greeting, Option<Start>)>> + Send + use<> {
         let client = RaftClient { dialer: self.clone(), target, peer };
-        let request = RaftRequest::Greet { start, held, is_open: self.is_open };
+        let request = RaftRequest::Greet { start, held, is_open: self.is_open, receipt, returned };
         let call = client.call(request, Class::Realtime, GREETING_INTERVAL);
         async move {
             match call.await {

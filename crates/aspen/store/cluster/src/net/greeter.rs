@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,11 +16,11 @@ use net_types::{EntityId, Instant, PeerAddr, lock};
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use thiserror::Error;
-use tokio::sync::Notify;
 
 use super::client::RaftDialer;
+use super::gate::{Gate, Refused};
 use super::message::{RaftReply, Refusal};
+use super::receipt::Receipt;
 use super::starts::{Greeting, GreetingReply, Held, Start, Starts, refusal};
 use crate::limits::{CLOCK_NOTE_INTERVAL, GREETING_INTERVAL};
 use crate::member_file::{MemberFile, MemberRecord};
@@ -40,85 +39,6 @@ const GREETED_AT_ONCE: usize = 16;
 /// Callers that wait for a greeting.
 const MAX_CALLERS: usize = 16;
 
-/// Why a node takes no part any more.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refused {
-    /// The data folder is older than what the node has acknowledged.
-    #[error("{0}")]
-    Outdated(String),
-    /// Another process runs with this identity.
-    #[error("{0}")]
-    Copied(String),
-}
-
-/// Whether the node takes part.
-#[derive(Default)]
-pub(crate) struct Gate {
-    state: AtomicU8,
-    refused: Mutex<Option<Refused>>,
-    changed: Notify,
-}
-
-const CLOSED: u8 = 0;
-const OPEN: u8 = 1;
-/// The node is refused, and the voters are still being greeted, so that each can name it.
-const SHUT: u8 = 2;
-const TOLD: u8 = 3;
-
-impl Gate {
-    pub(crate) fn is_open(&self) -> bool {
-        self.state.load(Ordering::Acquire) == OPEN
-    }
-
-    fn open(&self) {
-        // A shut gate stays shut.
-        let change = self.state.compare_exchange(CLOSED, OPEN, Ordering::AcqRel, Ordering::Acquire);
-        if change.is_ok() {
-            self.changed.notify_waiters();
-        }
-    }
-
-    fn shut(&self, why: Refused) {
-        lock(&self.refused).get_or_insert(why);
-        self.state.fetch_max(SHUT, Ordering::AcqRel);
-    }
-
-    /// Lets those hear of a refusal who wait for one; whether there is one.
-    fn tell(&self) -> bool {
-        let is_shut = self.state.load(Ordering::Acquire) == SHUT;
-        if is_shut {
-            self.state.store(TOLD, Ordering::Release);
-            self.changed.notify_waiters();
-        }
-        is_shut
-    }
-
-    async fn reaches(&self, state: u8) {
-        loop {
-            let changed = self.changed.notified();
-            if self.state.load(Ordering::Acquire) == state {
-                return;
-            }
-            changed.await;
-        }
-    }
-
-    /// Waits until the node takes part.
-    pub(crate) async fn opened(&self) {
-        self.reaches(OPEN).await;
-    }
-
-    /// Waits until the node is refused, and says why.
-    pub(crate) async fn refused(&self) -> Refused {
-        loop {
-            self.reaches(TOLD).await;
-            if let Some(why) = lock(&self.refused).clone() {
-                return why;
-            }
-        }
-    }
-}
-
 /// Greets others and answers their greetings.
 pub(crate) struct Greeter {
     own: Start,
@@ -130,9 +50,12 @@ pub(crate) struct Greeter {
     starts: Mutex<Starts>,
     /// A process that was refused in this one's place, and when that was last heard.
     rival: Mutex<Option<(Start, Instant)>>,
-    /// The member of another cluster that took this node for one of its own last, by its number there.
-    stranger: Mutex<Option<(u64, Instant)>>,
-    callers: Mutex<BTreeMap<u64, EntityId>>,
+    /// A report of the last node that took this one for a member, and is none here.
+    stranger: Mutex<Option<(String, Instant)>>,
+    /// Callers that wait for a greeting, and whether their welcome counts.
+    callers: Mutex<BTreeMap<u64, (EntityId, bool)>>,
+    /// For the last membership that is durable in the file.
+    receipt: Mutex<Receipt>,
 }
 
 /// Others that must welcome a node before it takes part: with itself a majority, so that it waits for
@@ -164,7 +87,8 @@ impl Greeter {
             gate.open();
         }
         let (rival, stranger, callers) = Default::default();
-        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers }
+        let receipt = Mutex::new(file.inspect(Receipt::of));
+        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers, receipt }
     }
 
     fn local(&self) -> u64 {
@@ -210,10 +134,31 @@ impl Greeter {
         }
     }
 
+    /// Notes the index of a membership durably, and then makes the receipt for it.
+    async fn note_members(&self, at: u64) {
+        self.file.change(|record| record.members_at = record.members_at.max(at));
+        let receipt = self.file.inspect(Receipt::of);
+        if receipt == *lock(&self.receipt) {
+            return;
+        }
+        match self.save().await {
+            Ok(()) => *lock(&self.receipt) = receipt,
+            Err(error) => tracing::debug!(%error, "the change of the members is not noted yet"),
+        }
+    }
+
+    /// Takes no part any more if a later state of this folder has made the receipt.
+    pub(super) fn check_receipt(&self, receipt: Receipt) {
+        if self.file.inspect(|record| receipt.outdates(record)) {
+            let text = "this node runs on an older data folder: it has had other members since";
+            self.gate.shut(Refused::Outdated(text.into()));
+        }
+    }
+
     /// Notes durably that the folder is older than what the node has acknowledged. Its starts count like
     /// those of the newest folder, so that the others would take one of the next for its successor.
     async fn note_refusal(&self) {
-        if !matches!(&*lock(&self.gate.refused), Some(Refused::Outdated(_))) {
+        if !matches!(self.gate.reason(), Some(Refused::Outdated(_))) {
             return;
         }
         self.file.change(|record| record.is_outdated = true);
@@ -228,47 +173,47 @@ impl Greeter {
         if self.gate.is_open() {
             return Ok(());
         }
-        self.greet_later(sender, from);
+        self.greet_later(sender, from, true);
         Err(Refusal::TooEarly)
     }
 
     /// Notes a caller of this cluster that is no member here: this folder may be a copy from before it joined.
     /// With tokens its word cannot count, since a former member could then stop every node.
     pub(super) fn note_unknown(&self, sender: u64, from: EntityId) {
-        // Its welcome must not open the gate.
-        if self.dialer.is_open && self.gate.is_open() {
-            self.greet_later(sender, from);
+        if self.dialer.is_open {
+            self.greet_later(sender, from, false);
         }
     }
 
-    fn greet_later(&self, sender: u64, from: EntityId) {
+    fn greet_later(&self, sender: u64, from: EntityId, is_member: bool) {
         let mut callers = lock(&self.callers);
-        if callers.len() < MAX_CALLERS {
-            callers.insert(sender, from);
+        // A caller that others vouch for is still unknown when it greets.
+        if callers.len() < MAX_CALLERS && callers.get(&sender) != Some(&(from, true)) {
+            callers.insert(sender, (from, is_member));
         }
     }
 
-    /// Answers a greeting. Nodes that are not members here have nothing to fear from this node.
+    /// Answers the greeting of a member.
     pub(super) async fn answer(
         &self,
         members: &Membership,
         (sender, from): (u64, EntityId),
         start: Start,
-        held: Held,
+        (held, receipt): (Held, Receipt),
     ) -> Result<RaftReply, Refusal> {
         if start.addr.entity_id != from {
             return Err(Refusal::Malformed);
-        }
-        let is_listed = members.get_node(&sender).is_some_and(|m| m.0.entity_id == from);
-        if !is_listed {
-            return Ok(RaftReply::Greeted { greeting: Greeting::Welcome, other: None });
         }
         let now = self.dialer.peers.clock.now();
         let (answer, unsaved) = {
             let mut starts = lock(&self.starts);
             starts.keep(|node| members.get_node(&node).is_some());
             let answer = starts.greet(sender, &start, held, now);
-            let unsaved = starts.unsaved(sender).filter(|_| answer.greeting == Greeting::Welcome);
+            let is_welcome = answer.greeting == Greeting::Welcome;
+            if is_welcome {
+                starts.keep_receipt(sender, receipt);
+            }
+            let unsaved = starts.unsaved(sender).filter(|_| is_welcome);
             if let Some(unsaved) = &unsaved {
                 // Under the lock, so that the file never gets an older list after a newer one.
                 self.file.change(|record| record.starts.clone_from(unsaved));
@@ -322,20 +267,21 @@ impl Greeter {
         {
             refusals.push(refusal(self.local(), Greeting::Copied, rival, &self.own));
         }
-        if let Some((stranger, at)) = *lock(&self.stranger)
-            && now.since(at) < 2 * GREETING_INTERVAL
+        if let Some((report, at)) = &*lock(&self.stranger)
+            && now.since(*at) < 2 * GREETING_INTERVAL
         {
-            refusals.push(format!(
-                "member {stranger} of another cluster takes this node for a member of its own: if this \
-                 cluster was recovered from that one, stop the nodes that were given up"
-            ));
+            refusals.push(report.clone());
         }
         refusals
     }
 
-    /// Notes a message from the member of another cluster.
-    pub(super) fn note_stranger(&self, sender: u64) {
-        *lock(&self.stranger) = Some((sender, self.dialer.peers.clock.now()));
+    /// Has the health of this node show `report`, as long as the calls of a stranger go on.
+    pub(super) fn note_stranger(&self, report: String) {
+        let now = self.dialer.peers.clock.now();
+        let before = lock(&self.stranger).replace((report.clone(), now));
+        if before.is_none_or(|(_, at)| now.since(at) >= 2 * GREETING_INTERVAL) {
+            tracing::warn!("{report}");
+        }
     }
 
     /// Greets the voters again and again, until one refuses this process or consensus ends. A change of the
@@ -349,10 +295,12 @@ impl Greeter {
         let mut is_settled = false;
         let mut noted_at = self.dialer.peers.clock.now();
         loop {
-            let members = server.borrow_and_update().membership_config.membership().clone();
-            let needed = needed(&members, self.local());
+            let stored = server.borrow_and_update().membership_config.clone();
+            let members = stored.membership();
+            let needed = needed(members, self.local());
             self.dialer.peers.agreed.set_only_voter(members.voter_ids().eq([self.local()]));
-            self.greet_once(&members, needed, &mut welcomed).await;
+            self.note_members(stored.log_id().map_or(0, |id| id.index())).await;
+            self.greet_once(members, needed, &mut welcomed).await;
             self.note_time().await;
             self.note_refusal().await;
             if self.gate.tell() {
@@ -372,6 +320,7 @@ impl Greeter {
                     Ok(()) => is_settled = false,
                     Err(_) => return,
                 },
+                () = self.gate.was_shut() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -379,10 +328,11 @@ impl Greeter {
 
     /// Greets each voter, and opens the gate as soon as `needed` others have welcomed this process.
     async fn greet_once(&self, members: &Membership, needed: usize, welcomed: &mut BTreeSet<u64>) {
-        let held = self.held();
-        let greet = |(id, addr)| {
-            let answer = self.dialer.greet(id, addr, self.own.clone(), held);
-            async move { (id, answer.await) }
+        let (held, receipt) = (self.held(), *lock(&self.receipt));
+        let greet = |(id, (addr, is_member)): (u64, (PeerAddr, bool))| {
+            let returned = lock(&self.starts).receipt(id, addr.entity_id);
+            let answer = self.dialer.greet(id, addr, self.own.clone(), held, (receipt, returned));
+            async move { (id, is_member, answer.await) }
         };
         let calls: Vec<_> = self.others(members).into_iter().map(greet).collect();
         let mut answers = stream::iter(calls).buffer_unordered(GREETED_AT_ONCE);
@@ -390,24 +340,25 @@ impl Greeter {
             if welcomed.len() >= needed {
                 self.gate.open();
             }
-            let Some((id, answer)) = answers.next().await else { return };
+            let Some((id, is_member, answer)) = answers.next().await else { return };
             if let Some((greeting, other)) = answer
                 && self.hear(greeting, other)
+                && is_member
             {
                 welcomed.insert(id);
             }
         }
     }
 
-    /// The voters apart from this node, and the callers that wait for a greeting.
-    fn others(&self, members: &Membership) -> BTreeMap<u64, PeerAddr> {
+    /// The voters apart from this node, and the callers that wait for a greeting; whether each is a member.
+    fn others(&self, members: &Membership) -> BTreeMap<u64, (PeerAddr, bool)> {
         let voters: BTreeSet<u64> = members.voter_ids().collect();
         let known = members.nodes().filter(|(id, _)| voters.contains(id));
-        let mut others: BTreeMap<u64, PeerAddr> =
-            known.map(|(id, member)| (*id, member.0.clone())).collect();
-        for (id, entity_id) in std::mem::take(&mut *lock(&self.callers)) {
+        let mut others: BTreeMap<_, _> =
+            known.map(|(id, member)| (*id, (member.0.clone(), true))).collect();
+        for (id, (entity_id, is_member)) in std::mem::take(&mut *lock(&self.callers)) {
             let addr = PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() };
-            others.entry(id).or_insert(addr);
+            others.entry(id).or_insert((addr, is_member));
         }
         others.remove(&self.local());
         others
@@ -438,8 +389,6 @@ impl Greeter {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
     use crate::testing::members;
 
@@ -457,20 +406,5 @@ mod tests {
         ] {
             assert_eq!(needed(&members(&all, sets), own), expected, "{sets:?}");
         }
-    }
-
-    #[test]
-    fn a_gate_opens_once_and_never_after_it_was_shut() {
-        let gate = Gate::default();
-        assert!(!gate.is_open() && gate.opened().now_or_never().is_none());
-        gate.open();
-        assert!(gate.is_open() && gate.opened().now_or_never().is_some());
-        assert!(gate.refused().now_or_never().is_none());
-        let why = Refused::Copied("a copy".into());
-        gate.shut(why.clone());
-        gate.open();
-        assert!(!gate.is_open() && gate.refused().now_or_never().is_none());
-        assert!(gate.tell());
-        assert_eq!(gate.refused().now_or_never(), Some(why));
     }
 }

@@ -16,6 +16,7 @@ use aspen_api::{Level, choice, numbers};
 use bytes::Bytes;
 use net_wire::limits::MAX_ENTRY_BYTES;
 
+use super::receipt::Receipt;
 use super::starts::{Greeting, Held, Start};
 use super::time_estimate::TimeReport;
 use crate::limits::{MAX_APPEND_ENTRIES, MAX_RAFT_MESSAGE_BYTES, SNAPSHOT_PART_BYTES};
@@ -108,6 +109,10 @@ choice! {
             held: Held,
             /// Whether it requires no tokens.
             is_open: bool,
+            /// Its newest receipt.
+            receipt: Receipt,
+            /// The newest receipt that it has of the receiver.
+            returned: Option<Receipt>,
         } = 8,
         /// Belong to the sender's cluster from now on. The leader adds a node only after its answer.
         Join {
@@ -382,11 +387,13 @@ mod tests {
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 01",
+                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 01 0203 01 0405",
                 RaftRequest::Greet {
                     start: start(),
                     held: Held { next: 300, settled: 7 },
                     is_open: true,
+                    receipt: Receipt { members_at: 2, tag: 3 },
+                    returned: Some(Receipt { members_at: 4, tag: 5 }),
                 },
             ),
             ("0107e80705040209 01", RaftRequest::Join { is_return: true }),

@@ -2,12 +2,14 @@
 
 mod client;
 mod cluster_clock;
+mod gate;
 mod greeter;
 mod leader_contact;
 mod mesh;
 mod message;
 mod peers;
 mod pipeline;
+mod receipt;
 mod server;
 mod standing;
 mod starts;
@@ -17,8 +19,8 @@ mod trust;
 
 pub(crate) use client::RaftDialer;
 pub(crate) use cluster_clock::{ClusterClock, OddClock, PassedTimes};
+pub use gate::Refused;
 pub(crate) use greeter::Greeter;
-pub use greeter::Refused;
 pub use mesh::MeshTransport;
 pub(crate) use mesh::service_name;
 pub use message::decode_anything;

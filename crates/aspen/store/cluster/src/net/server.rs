@@ -4,9 +4,9 @@
 use std::io;
 use std::sync::Arc;
 
-use aspen_api::Level;
 use aspen_api::codec::Wire;
 use aspen_api::kv::ReadKey;
+use aspen_api::{ApiError, Key, Level};
 use aspen_table::Only;
 use bytes::Bytes;
 use net_types::{EntityId, Instant};
@@ -27,7 +27,7 @@ use super::starts::Greeting;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
 use crate::room::DiskSpace;
-use crate::rows::{GUARDED_MEMBERS, TOKENS_REQUIRED};
+use crate::rows::{GUARDED_MEMBERS, TOKEN_KEYS, TOKENS_REQUIRED};
 use crate::runtime::Blocking;
 use crate::snapshot::{ReceiveError, Receiver, SnapshotData, SnapshotFile, SnapshotId};
 use crate::state::Progress;
@@ -102,23 +102,36 @@ impl RaftService {
     async fn hear(&self, frame: RaftRequestFrame, from: EntityId) -> Result<RaftReply, Refusal> {
         let is_ours = self.ensure_this_cluster(&frame).await;
         if matches!(is_ours, Err(Refusal::OtherCluster)) {
-            self.greeter.note_stranger(frame.sender);
+            self.greeter.note_stranger(format!(
+                "member {} of another cluster takes this node for a member of its own: if this cluster \
+                 was recovered from that one, stop the nodes that were given up",
+                frame.sender
+            ));
         }
         is_ours?;
         if let RaftRequest::Join { .. } = frame.request {
             return Ok(RaftReply::Joined {});
         }
-        if let RaftRequest::Greet { start, held, is_open } = frame.request {
+        if let RaftRequest::Greet { start, held, is_open, receipt, returned } = frame.request {
+            returned.into_iter().for_each(|own| self.greeter.check_receipt(own));
             if is_open && self.was_guarded(from) {
                 return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
             }
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
-            return self.greeter.answer(members, (frame.sender, from), start, held).await;
+            if members.get_node(&frame.sender).is_none_or(|member| member.0.entity_id != from) {
+                self.note_unknown(frame.sender, from);
+                // It has nothing to fear from this node.
+                return Ok(RaftReply::Greeted { greeting: Greeting::Welcome, other: None });
+            }
+            return self
+                .greeter
+                .answer(members, (frame.sender, from), start, (held, receipt))
+                .await;
         }
         ensure(self.is_within_reach(&frame.request), || Refusal::Malformed)?;
         if !self.is_heard(&frame, from).await {
-            self.greeter.note_unknown(frame.sender, from);
+            self.note_unknown(frame.sender, from);
             return Err(Refusal::NotMember);
         }
         let has_entries = matches!(
@@ -137,11 +150,26 @@ impl RaftService {
 
     /// Whether a node has required tokens. Its folder notes that, so only an older copy starts without them.
     fn was_guarded(&self, node: EntityId) -> bool {
-        let Ok(view) = self.state.store().view() else { return false };
-        let exists =
-            |key| view.view().read(&ReadKey::newest(key)).is_ok_and(|row| row.item.is_some());
         let keys = [TOKENS_REQUIRED.key(&Only), GUARDED_MEMBERS.key(&node.to_string())];
-        keys.into_iter().all(|key| key.is_ok_and(exists))
+        keys.into_iter().all(|key| self.has_row(key) == Some(true))
+    }
+
+    /// `None` if the state cannot be read.
+    fn has_row(&self, key: Result<Key, ApiError>) -> Option<bool> {
+        let view = self.state.store().view().ok()?;
+        Some(view.view().read(&ReadKey::newest(key.ok()?)).ok()?.item.is_some())
+    }
+
+    /// Notes a caller of this cluster that is no member here. A leader knows all present and former members,
+    /// unless its folder is an old copy.
+    fn note_unknown(&self, sender: u64, from: EntityId) {
+        self.greeter.note_unknown(sender, from);
+        if self.raft.is_leader() && self.has_row(TOKEN_KEYS.key(&from.to_string())) == Some(false) {
+            self.greeter.note_stranger(format!(
+                "node {sender} calls as a member, and is unknown here: if this node runs on an old copy of \
+                 its data folder, stop it, since the other members will not get its writes"
+            ));
+        }
     }
 
     /// Refuses messages of other clusters. A new node is asked to join before it is added, so any other

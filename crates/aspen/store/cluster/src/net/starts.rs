@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use aspen_api::limits::MAX_CLUSTER_PEERS;
 use aspen_api::{numbers, record};
-use net_types::{Instant, PeerAddr};
+use net_types::{EntityId, Instant, PeerAddr};
 
+use super::receipt::Receipt;
 use crate::limits::GREETING_INTERVAL;
 
 /// After this long without a greeting, a process counts as gone.
@@ -54,6 +55,8 @@ record! {
         pub start: Start,
         /// Index after the last entry that it surely had.
         pub settled: u64,
+        /// Its newest receipt.
+        pub receipt: Option<Receipt>,
     }
 }
 
@@ -89,6 +92,7 @@ struct Rival {
 struct Known {
     start: Start,
     settled: u64,
+    receipt: Option<Receipt>,
     is_durable: bool,
     heard_at: Instant,
     rival: Option<Rival>,
@@ -112,8 +116,8 @@ impl Starts {
     pub(crate) fn new(known: &[KnownStart], now: Instant) -> Self {
         // A process may run that has not been heard since this one began to listen.
         let known = known.iter().map(|known| {
-            let (start, settled) = (known.start.clone(), known.settled);
-            (known.node, Known { start, settled, is_durable: true, heard_at: now, rival: None })
+            let KnownStart { node, start, settled, receipt } = known.clone();
+            (node, Known { start, settled, receipt, is_durable: true, heard_at: now, rival: None })
         });
         Self(known.collect())
     }
@@ -168,11 +172,26 @@ impl Starts {
     }
 
     fn accept(&mut self, node: u64, start: &Start, settled: u64, now: Instant) -> GreetingReply {
-        let start = start.clone();
-        let known = Known { start, settled, is_durable: false, heard_at: now, rival: None };
+        let (start, receipt) = (start.clone(), self.receipt(node, start.addr.entity_id));
+        let known =
+            Known { start, settled, receipt, is_durable: false, heard_at: now, rival: None };
         self.0.insert(node, known);
         debug_assert!(self.0.len() <= MAX_CLUSTER_PEERS, "only members are accepted");
         GreetingReply { greeting: Greeting::Welcome, other: None, is_news: true }
+    }
+
+    /// The newest receipt of a member.
+    pub(crate) fn receipt(&self, node: u64, entity: EntityId) -> Option<Receipt> {
+        self.0.get(&node).filter(|known| known.start.addr.entity_id == entity)?.receipt
+    }
+
+    /// Keeps the receipt of a member that was just welcomed, if it is the newest.
+    pub(crate) fn keep_receipt(&mut self, node: u64, receipt: Receipt) {
+        if let Some(known) = self.0.get_mut(&node)
+            && known.receipt.is_none_or(|kept| kept.members_at < receipt.members_at)
+        {
+            (known.receipt, known.is_durable) = (Some(receipt), false);
+        }
     }
 
     /// Forgets the nodes that are no longer members.
@@ -189,15 +208,17 @@ impl Starts {
     pub(crate) fn all(&self) -> Vec<KnownStart> {
         let known = |(node, known): (&u64, &Known)| {
             let (start, settled) = (known.start.clone(), known.settled);
-            KnownStart { node: *node, start, settled }
+            KnownStart { node: *node, start, settled, receipt: known.receipt }
         };
         self.0.iter().map(known).collect()
     }
 
     /// Notes what is durable.
     pub(crate) fn saved(&mut self, durable: &[KnownStart]) {
-        for KnownStart { node, start, .. } in durable {
-            if let Some(known) = self.0.get_mut(node).filter(|known| known.start == *start) {
+        for KnownStart { node, start, receipt, .. } in durable {
+            if let Some(known) = self.0.get_mut(node)
+                && (&known.start, &known.receipt) == (start, receipt)
+            {
                 known.is_durable = true;
             }
         }

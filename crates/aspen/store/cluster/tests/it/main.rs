@@ -5,6 +5,7 @@
 mod callers;
 mod client;
 mod cluster;
+mod copies;
 mod members;
 mod mesh;
 mod pool;

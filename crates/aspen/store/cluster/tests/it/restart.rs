@@ -223,26 +223,6 @@ async fn a_voter_without_its_log_elects_no_voter_that_never_met_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_from_when_a_node_was_alone_is_refused_by_later_members() {
-    let mut cluster = TestCluster::unformed(3).await;
-    cluster.nodes[&1].init().await.unwrap();
-    cluster.stop(1).await;
-    let old = copy(&cluster.disks[&1]);
-    let first = cluster.start(1).await.clone();
-    cluster.leader().await;
-    for n in [2, 3] {
-        first.add_learner(MemberId(n), addr(n)).await.unwrap();
-    }
-    first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
-    // The members greet each other and note what they heard.
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    cluster.stop(1).await;
-    cluster.disks.insert(1, old);
-    let refused = cluster.start(1).await.refused().await;
-    assert!(matches!(refused, Refused::Outdated(_)), "{refused}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_former_member_returns_only_with_its_folder() {
     let mut cluster = TestCluster::formed(3).await;
     let first = cluster.nodes[&1].clone();

@@ -1,0 +1,114 @@
+//! Old copies of a data folder, which know none of the members that run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_api::MemberId;
+use aspen_cluster::disk::MemoryDisk;
+use aspen_cluster::{CheckTokens, ClusterConfig, ClusterNode, Refused};
+
+use crate::client::put;
+use crate::mesh::{TestCluster, addr, config};
+use crate::restart::copy;
+
+/// The members greet each other and note what they heard.
+async fn settle() {
+    tokio::time::sleep(Duration::from_secs(30)).await;
+}
+
+/// Voters 1 to 3, of which 1 is stopped, and a copy of its folder from when it ran alone.
+async fn grown() -> (TestCluster, MemoryDisk) {
+    let mut cluster = TestCluster::unformed(4).await;
+    let first = cluster.nodes[&1].clone();
+    first.init().await.unwrap();
+    settle().await;
+    let old = copy(&cluster.disks[&1]);
+    for n in [2, 3] {
+        first.add_learner(MemberId(n), addr(n)).await.unwrap();
+    }
+    first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
+    settle().await;
+    cluster.stop(1).await;
+    (cluster, old)
+}
+
+/// Node 1 with the need for tokens. It believes no stranger.
+async fn start_guarded(cluster: &TestCluster, disk: &MemoryDisk) -> ClusterNode {
+    let authorizer = Arc::new(CheckTokens::new(Vec::new(), true));
+    let guarded = ClusterConfig { authorizer, ..config(1, Arc::new(disk.clone())) };
+    let node = ClusterNode::start(guarded, cluster.mesh.end(1)).await.unwrap();
+    cluster.mesh.attach(1, &node);
+    node
+}
+
+async fn expect_refusal(node: &ClusterNode) {
+    let refused = tokio::time::timeout(Duration::from_secs(30), node.refused()).await.unwrap();
+    assert!(matches!(refused, Refused::Outdated(_)), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founders_copy_is_refused_by_its_receipt_however_much_it_has_written_meanwhile() {
+    let (mut cluster, old) = grown().await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+    cluster.disks.insert(1, old.clone());
+    let alone = cluster.start(1).await.clone();
+    settle().await;
+    for n in 0..50 {
+        put(&alone, &format!("k{n}"), "v").await.unwrap();
+    }
+    cluster.stop(1).await;
+    let alone = start_guarded(&cluster, &old).await;
+    cluster.start(3).await;
+    expect_refusal(&alone).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founders_copy_reports_a_member_that_has_no_receipt() {
+    let (mut cluster, old) = grown().await;
+    settle().await;
+    let leader = cluster.leader().await;
+    cluster.nodes[&leader].add_learner(MemberId(4), addr(4)).await.unwrap();
+    settle().await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+    let alone = start_guarded(&cluster, &old).await;
+    settle().await;
+    let reasons = alone.health().reasons;
+    assert!(reasons.iter().any(|it| it.text.contains("node 4 calls as a member")), "{reasons:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_member_that_has_missed_its_removal_harms_no_health() {
+    let mut cluster = TestCluster::formed(3).await;
+    cluster.nodes[&1].record_token_keys().await.unwrap();
+    settle().await;
+    cluster.stop(3).await;
+    cluster.nodes[&1].remove(MemberId(3)).await.unwrap();
+    cluster.start(3).await;
+    settle().await;
+    for n in [1, 2] {
+        assert_eq!(cluster.nodes[&n].health().reasons, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
+    let mut cluster = TestCluster::unformed(4).await;
+    let first = cluster.nodes[&1].clone();
+    first.init().await.unwrap();
+    first.add_learner(MemberId(2), addr(2)).await.unwrap();
+    first.change_membership(&[1, 2].map(MemberId)).await.unwrap();
+    settle().await;
+    let old = copy(&cluster.disks[&2]);
+    for n in [3, 4] {
+        first.add_learner(MemberId(n), addr(n)).await.unwrap();
+    }
+    first.change_membership(&[1, 2, 3, 4].map(MemberId)).await.unwrap();
+    settle().await;
+    for n in [4, 2, 1] {
+        cluster.stop(n).await;
+    }
+    cluster.disks.insert(2, old);
+    expect_refusal(cluster.start(2).await).await;
+}

@@ -9,6 +9,7 @@ mod functions;
 mod intervals;
 mod kernels;
 mod lists;
+mod mixed;
 mod quotients;
 mod sums;
 mod times;
@@ -52,6 +53,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     let all = |expression, inputs: &DFSchema| {
         floats::prepare(expression, inputs)?
+            .transform_data(|it| mixed::prepare(it, inputs))?
             .transform_data(|it| casts::prepare(it, inputs))?
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
@@ -61,7 +63,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
         times::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
     })?
     .data;
-    let node = rewrite(node, all)?.data;
+    let node = mixed::prepare_step(rewrite(node, all)?.data)?;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
 }
 

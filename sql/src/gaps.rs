@@ -1,6 +1,7 @@
 //! SQL that DataFusion accepts and answers differently from PostgreSQL. It is translated or refused.
 
 mod casts;
+mod joins;
 mod rows;
 mod zones;
 
@@ -24,12 +25,15 @@ use crate::error::refuse;
 const MAX_ARITHMETIC_DEPTH: usize = 200;
 
 pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
-    statement.visit(&mut Adapter { depth: 0 }).break_value().map_or(Ok(()), refuse)
+    statement.visit(&mut Adapter::default()).break_value().map_or(Ok(()), refuse)
 }
 
+#[derive(Default)]
 struct Adapter {
     /// The arithmetic operators around the current expression.
     depth: usize,
+    /// Whether the statement has had a `USING` or `NATURAL` so far.
+    has_merge: bool,
 }
 
 fn is_arithmetic(expression: &Expr) -> bool {
@@ -52,7 +56,7 @@ impl VisitorMut for Adapter {
                 repeat_casts(right);
             }
         }
-        Continue(())
+        joins::adapt(&mut query.body, &mut self.has_merge)
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
@@ -60,6 +64,11 @@ impl VisitorMut for Adapter {
             TableFactor::Table { sample: Some(_), .. }
             | TableFactor::Derived { sample: Some(_), .. } => {
                 Break("TABLESAMPLE. Use WHERE random() < 0.01")
+            }
+            TableFactor::NestedJoin { table_with_joins, alias: Some(_) }
+                if joins::merges(table_with_joins).next().is_some() =>
+            {
+                Break("an alias for a join with USING or NATURAL. Use a subquery")
             }
             _ => Continue(()),
         }

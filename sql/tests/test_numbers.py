@@ -141,6 +141,34 @@ class Numbers(Case):
         ]
         self.assert_as_postgresql([(f"{value} FROM (VALUES (2.5::numeric(10, 2))) t(p)",) for value in values])
 
+    def test_a_float_wins_beside_a_numeric_wherever_they_meet(self):
+        floats = "(VALUES (1e-20::float), (1::float / 3), (2.5::float)) f(x)"
+        numerics = "(VALUES (0::numeric(30, 15)), (0.333333333333333::numeric(30, 15)), (2.5::numeric(30, 15))) n(x)"
+        long = "1234567890123456.78::numeric(20, 2)"
+        for a, b in [(floats, numerics), (numerics, floats)]:
+            self.assert_as_postgresql([
+                (f"x FROM {a} UNION SELECT x FROM {b} ORDER BY 1",), (f"count(*) FROM {a} JOIN {b} USING (x)",),
+                (f"count(*) FROM (SELECT x FROM {a} EXCEPT SELECT x FROM {b}) t",),
+                (f"count(*) FROM {a} WHERE x IN (SELECT x FROM {b})",), (f"count(*) FROM {a} WHERE x NOT IN (SELECT x FROM {b})",),
+                (f"count(CASE f.x WHEN n.x THEN 1 END) FROM {a}, {b}",),
+            ])
+        self.assert_as_postgresql([
+            ("* FROM (VALUES (0::numeric), (1e-20::float)) v",), (f"* FROM (VALUES ({long}), (0.5)) v",),
+            (f"0.5 UNION SELECT 1 UNION SELECT {long} ORDER BY 1",), (f"count(*) FROM {floats} WHERE x = ANY(array[0, 2.5]::numeric[])",),
+        ])
+        self.assert_refused("more decimals", [(f"array[x] FROM {floats} UNION ALL SELECT array[x] FROM {numerics}",)])
+
+    def test_using_merges_its_columns(self):
+        z, a, b = "(VALUES (5, 1), (6, 2)) z(y, x)", "(VALUES (7, 2), (8, 3)) a(q, x)", "(VALUES (2, 9)) b(x, r)"
+        self.assert_as_postgresql([
+            (f"* FROM {z} LEFT JOIN {a} USING (X) ORDER BY 1",), (f"0 AS n, * FROM {z} JOIN {a} USING (x) JOIN {b} USING (x)",),
+            (f"* FROM {z} JOIN {a} USING (x), (VALUES (4)) c(s)",), (f"x, a.x AS other FROM {z} NATURAL LEFT JOIN {a} ORDER BY 1",),
+            (f"* FROM (SELECT x FROM {z} JOIN {a} USING (x)) z, {a} ORDER BY q",),
+        ])
+        self.assert_refused("USING or NATURAL", [
+            (f"x FROM {z} RIGHT JOIN {a} USING (x)",), (f"x FROM ({z} NATURAL FULL JOIN {a})",), (f"* FROM {z} NATURAL JOIN {a}",),
+        ])
+
     def test_a_range_keeps_its_bounds(self):
         days = "(VALUES (date '2020-01-01'), (date '2020-01-02'), (NULL)) t(x) ORDER BY x"
         self.assert_as_postgresql([

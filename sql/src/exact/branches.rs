@@ -63,7 +63,13 @@ fn convert(values: Vec<Expr>, input: &Arc<LogicalPlan>, to: &DFSchema) -> Result
 pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
     match node {
         LogicalPlan::Values(step) => LogicalPlanBuilder::values(step.values)?.build(),
-        LogicalPlan::Union(step) => TypeCoercionRewriter::coerce_union(step),
+        LogicalPlan::Union(mut step) => {
+            // The old types would count as one more input.
+            if let Some(first) = step.inputs.first() {
+                step.schema = first.schema().clone();
+            }
+            TypeCoercionRewriter::coerce_union(step)
+        }
         LogicalPlan::Join(mut step) if !step.right.all_out_ref_exprs().is_empty() => {
             step.right = retype_outer((*step.right).clone(), step.left.schema())?.data.into();
             LogicalPlan::Join(step).recompute_schema()

@@ -90,9 +90,7 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
             return refuse("a cast of the result of -> at this place. Use ->>");
         }
         _ if may_round(&from, to) => {
-            // A computed float has no more reliable digits than the cast keeps.
-            let is_computed = from.is_floating() && value.as_literal().is_none();
-            if !Check::Digits.is(value) && !is_computed {
+            if !Check::Digits.is(value) {
                 ensure_flat(to)?;
                 *value = fitting(value.clone(), to)?;
             }

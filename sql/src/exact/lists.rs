@@ -20,11 +20,16 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
                 && let DataType::List(element) = list.get_type(inputs)? =>
         {
             let (of, element) = (value.get_type(inputs)?, element.data_type());
-            // DataFusion finds no common type for a numeric and other numbers, but it reads texts.
-            let comparable = match of.is_decimal() && element.is_numeric() && !element.is_decimal()
-            {
-                true => cast(list.clone(), DataType::new_list(DataType::Utf8, true)),
-                false => list.clone(),
+            let cast_all = |list, to| cast(list, DataType::new_list(to, true));
+            let texts = || cast_all(list.clone(), DataType::Utf8);
+            let comparable = if of.is_decimal() && element.is_numeric() && !element.is_decimal() {
+                // DataFusion finds no common type for a numeric and other numbers, but it reads texts.
+                texts()
+            } else if of.is_floating() && element.is_decimal() && value.as_literal().is_none() {
+                // Arrow reads a text as the nearest float, but not a long numeric.
+                cast_all(texts(), DataType::Float64)
+            } else {
+                list.clone()
             };
             let is_found =
                 array_has(comparable, value.clone()).or(Check::Unknown.of([list.clone()]));

@@ -1,0 +1,145 @@
+//! A float and a numeric that meet in `VALUES`, `UNION`, `USING`, `IN (SELECT ..)` or `CASE x WHEN`.
+//!
+//! As in PostgreSQL, the float wins, unless it only repeats literals, which are numerics there. DataFusion then
+//! casts those, and `casts` lets that fail where it would round.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr_schema::cast_subquery;
+use datafusion::logical_expr::{
+    Case, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, cast,
+};
+
+use super::Rewritten;
+
+fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
+    let is_exact = |it: &ScalarValue| it.is_null() || it.data_type().is_integer();
+    match (value, input) {
+        (Expr::Literal(..), _) => true,
+        (Expr::Alias(alias), _) => is_literal(&alias.expr, input),
+        // The planner casts the 1 in `VALUES (1), (0.5)`.
+        (Expr::Cast(cast), _) => cast.expr.as_literal().is_some_and(is_exact),
+        (Expr::Column(name), Some(input)) => {
+            input.schema().maybe_index_of_column(name).is_some_and(|at| has_literals(input, at))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a column holds nothing but literals.
+fn has_literals(plan: &LogicalPlan, at: usize) -> bool {
+    match plan {
+        LogicalPlan::Values(step) => step.values.iter().all(|row| is_literal(&row[at], None)),
+        LogicalPlan::Projection(step) => is_literal(&step.expr[at], Some(&step.input)),
+        LogicalPlan::Union(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Distinct(Distinct::All(_))
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_) => plan.inputs().iter().all(|input| has_literals(input, at)),
+        _ => false,
+    }
+}
+
+fn has_floats(plan: &LogicalPlan, at: usize) -> bool {
+    plan.schema().field(at).data_type().is_floating() && !has_literals(plan, at)
+}
+
+fn is_float(value: &Expr, inputs: &DFSchema, input: Option<&LogicalPlan>) -> Result<bool> {
+    Ok(value.get_type(inputs)?.is_floating() && !is_literal(value, input))
+}
+
+/// Casts a numeric to a float; whether the value was one.
+fn give_way(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
+    let is_numeric = value.get_type(inputs)?.is_decimal();
+    if is_numeric {
+        *value = cast(std::mem::take(value), DataType::Float64);
+    }
+    Ok(is_numeric)
+}
+
+/// Lets a float win among values that get a common type; whether one of them has changed.
+fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
+    let (mut has_float, mut has_changed) = (false, false);
+    for value in &values {
+        has_float |= is_float(value, inputs, None)?;
+    }
+    for value in values.into_iter().filter(|_| has_float) {
+        has_changed |= give_way(value, inputs)?;
+    }
+    Ok(has_changed)
+}
+
+/// Runs before DataFusion adds its casts.
+pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    let has_changed = match &mut expression {
+        Expr::Case(Case { expr: Some(value), when_then_expr, .. }) => {
+            let keys = when_then_expr.iter_mut().map(|(key, _)| &mut **key);
+            unify(keys.chain([&mut **value]).collect(), inputs)?
+        }
+        Expr::InSubquery(test) if has_floats(&test.subquery.subquery, 0) => {
+            give_way(&mut test.expr, inputs)?
+        }
+        Expr::InSubquery(test)
+            if test.subquery.subquery.schema().field(0).data_type().is_decimal()
+                && is_float(&test.expr, inputs, None)? =>
+        {
+            test.subquery = cast_subquery(test.subquery.clone(), &DataType::Float64)?;
+            true
+        }
+        _ => false,
+    };
+    Ok(Transformed::new_transformed(expression, has_changed))
+}
+
+/// Runs before a step gets the common types of its rows or inputs.
+pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
+    let columns = 0..node.schema().fields().len();
+    match &mut node {
+        LogicalPlan::Values(step) => {
+            for at in columns {
+                unify(
+                    step.values.iter_mut().map(|row| &mut row[at]).collect(),
+                    &DFSchema::empty(),
+                )?;
+            }
+        }
+        LogicalPlan::Union(step) => {
+            for at in columns {
+                let is_numeric = |it: &LogicalPlan| it.schema().field(at).data_type().is_decimal();
+                if step.inputs.iter().any(|it| is_numeric(it))
+                    && step.inputs.iter().any(|it| has_floats(it, at))
+                {
+                    for input in step.inputs.iter_mut().filter(|it| is_numeric(it)) {
+                        *input = as_floats(input, at)?;
+                    }
+                }
+            }
+        }
+        LogicalPlan::Join(step) => {
+            let (left, right) = (step.left.schema(), step.right.schema());
+            for (of_left, of_right) in &mut step.on {
+                if is_float(of_left, left, Some(&step.left))? {
+                    give_way(of_right, right)?;
+                } else if is_float(of_right, right, Some(&step.right))? {
+                    give_way(of_left, left)?;
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(node)
+}
+
+/// A step that casts one column.
+fn as_floats(input: &Arc<LogicalPlan>, at: usize) -> Result<Arc<LogicalPlan>> {
+    let mut columns: Vec<_> = input.schema().iter().map(Expr::from).collect();
+    let (table, field) = input.schema().qualified_field(at);
+    columns[at] =
+        cast(columns[at].clone(), DataType::Float64).alias_qualified(table.cloned(), field.name());
+    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input.clone())?)))
+}

@@ -78,6 +78,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     node.transform_data(|node| rewrite(node, values))?
         .transform_data(|node| rewrite(node, casts::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
+        .transform_data(|node| rewrite(node, floats::unsign_zero))?
         .transform_data(hide_grouping_keys)?
         .transform_data(sums::widen)
 }

@@ -25,15 +25,12 @@ use crate::error::refuse;
 const MAX_ARITHMETIC_DEPTH: usize = 200;
 
 pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
-    statement.visit(&mut Adapter::default()).break_value().map_or(Ok(()), refuse)
+    statement.visit(&mut Adapter { depth: 0 }).break_value().map_or(Ok(()), refuse)
 }
 
-#[derive(Default)]
 struct Adapter {
     /// The arithmetic operators around the current expression.
     depth: usize,
-    /// Whether the statement has had a `USING` or `NATURAL` so far.
-    has_merge: bool,
 }
 
 fn is_arithmetic(expression: &Expr) -> bool {
@@ -56,7 +53,7 @@ impl VisitorMut for Adapter {
                 repeat_casts(right);
             }
         }
-        joins::adapt(&mut query.body, &mut self.has_merge)
+        Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
@@ -65,11 +62,7 @@ impl VisitorMut for Adapter {
             | TableFactor::Derived { sample: Some(_), .. } => {
                 Break("TABLESAMPLE. Use WHERE random() < 0.01")
             }
-            TableFactor::NestedJoin { table_with_joins, alias: Some(_) }
-                if joins::merges(table_with_joins).next().is_some() =>
-            {
-                Break("an alias for a join with USING or NATURAL. Use a subquery")
-            }
+            TableFactor::NestedJoin { table_with_joins, .. } => joins::check(table_with_joins),
             _ => Continue(()),
         }
     }
@@ -226,7 +219,10 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
             adapt_body(left)?;
             adapt_body(right)?;
         }
-        SetExpr::Select(select) => name_calls(&mut select.projection),
+        SetExpr::Select(select) => {
+            select.from.iter().try_for_each(joins::check)?;
+            name_calls(&mut select.projection);
+        }
         SetExpr::Values(values) => {
             values.rows.iter_mut().flat_map(|row| &mut row.content).for_each(repeat_cast);
         }

@@ -85,7 +85,7 @@ class Keys(Case):
         for rest, rows in [
             ("kv WHERE key = 'c/001'", 1), ("kv WHERE key LIKE 'c/01%'", 10), ("kv WHERE key = 'c/001' OR key LIKE 'c/02%'", 11),
             ("kv WHERE key IN ('c/001', 'c/101', 'c/201', 'c/301', 'x')", 4), ("indexes WHERE name = 'n'", 1),
-            ("kv a JOIN kv b USING (key) WHERE a.key = 'c/001'", 2), ("kv WHERE key LIKE 'c/%' AND value->>'n' = '7'", 1),
+            ("kv a JOIN kv b ON a.key = b.key WHERE a.key = 'c/001'", 2), ("kv WHERE key LIKE 'c/%' AND value->>'n' = '7'", 1),
             ("kv WHERE key LIKE 'c/%' AND (value->>'n')::int BETWEEN 5 AND 9", 5), ("kv_history WHERE key = 'c/001'", 1),
             ("kv WHERE key LIKE 'c/%' AND expires_at < now() + interval '2 hours'", 1),
             ("kv WHERE key LIKE 'c/%' AND lease_id IS NOT NULL", 1),

@@ -147,7 +147,7 @@ class Numbers(Case):
         long = "1234567890123456.78::numeric(20, 2)"
         for a, b in [(floats, numerics), (numerics, floats)]:
             self.assert_as_postgresql([
-                (f"x FROM {a} UNION SELECT x FROM {b} ORDER BY 1",), (f"count(*) FROM {a} JOIN {b} USING (x)",),
+                (f"x FROM {a} UNION SELECT x FROM {b} ORDER BY 1",),
                 (f"count(*) FROM (SELECT x FROM {a} EXCEPT SELECT x FROM {b}) t",),
                 (f"count(*) FROM {a} WHERE x IN (SELECT x FROM {b})",), (f"count(*) FROM {a} WHERE x NOT IN (SELECT x FROM {b})",),
                 (f"count(CASE f.x WHEN n.x THEN 1 END) FROM {a}, {b}",),
@@ -158,16 +158,19 @@ class Numbers(Case):
         ])
         self.assert_refused("more decimals", [(f"array[x] FROM {floats} UNION ALL SELECT array[x] FROM {numerics}",)])
 
-    def test_using_merges_its_columns(self):
-        z, a, b = "(VALUES (5, 1), (6, 2)) z(y, x)", "(VALUES (7, 2), (8, 3)) a(q, x)", "(VALUES (2, 9)) b(x, r)"
+    def test_a_set_operation_gives_the_common_type(self):
         self.assert_as_postgresql([
-            (f"* FROM {z} LEFT JOIN {a} USING (X) ORDER BY 1",), (f"0 AS n, * FROM {z} JOIN {a} USING (x) JOIN {b} USING (x)",),
-            (f"* FROM {z} JOIN {a} USING (x), (VALUES (4)) c(s)",), (f"x, a.x AS other FROM {z} NATURAL LEFT JOIN {a} ORDER BY 1",),
-            (f"* FROM (SELECT x FROM {z} JOIN {a} USING (x)) z, {a} ORDER BY q",),
-        ])
-        self.assert_refused("USING or NATURAL", [
-            (f"x FROM {z} RIGHT JOIN {a} USING (x)",), (f"x FROM ({z} NATURAL FULL JOIN {a})",), (f"* FROM {z} NATURAL JOIN {a}",),
-        ])
+            (f"x / 2 FROM (SELECT 1 AS x {rest}) t",) for rest in ["EXCEPT SELECT 2.5::float", "INTERSECT SELECT 1::numeric"]
+        ] + [("9007199254740992::float UNION SELECT 9007199254740993::numeric(30)",)])
+
+    def test_zero_has_no_sign(self):
+        tests = ["CASE z WHEN 0 THEN 1 END", "z IN (0, 1, 2, 3, 4)", "nullif(z, 0)", "z = ANY(array[0, 1]::float[])", "0 = ANY(array[z]::float[])"]
+        self.assert_as_postgresql([(f"{test} FROM (VALUES (round(-0.2::float))) t(z)",) for test in tests])
+        zeros = "(VALUES (0::float), ('-0'::float), (0::float * -1), (-(0::float)), (-0.0)) t(z)"
+        self.assert_as_postgresql([(f"{test} FROM {zeros}",) for test in ["count(DISTINCT z)", "rank() OVER (ORDER BY z)"]])
+
+    def test_joins_that_merge_columns_are_refused(self):
+        self.assert_refused("Write ON", [("1 FROM kv a JOIN kv b USING (key)",), ("1 FROM (kv a NATURAL FULL JOIN kv b)",)])
 
     def test_a_range_keeps_its_bounds(self):
         days = "(VALUES (date '2020-01-01'), (date '2020-01-02'), (NULL)) t(x) ORDER BY x"

@@ -20,19 +20,8 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
                 && let DataType::List(element) = list.get_type(inputs)? =>
         {
             let (of, element) = (value.get_type(inputs)?, element.data_type());
-            let cast_all = |list, to| cast(list, DataType::new_list(to, true));
-            let texts = || cast_all(list.clone(), DataType::Utf8);
-            let comparable = if of.is_decimal() && element.is_numeric() && !element.is_decimal() {
-                // DataFusion finds no common type for a numeric and other numbers, but it reads texts.
-                texts()
-            } else if of.is_floating() && element.is_decimal() && value.as_literal().is_none() {
-                // Arrow reads a text as the nearest float, but not a long numeric.
-                cast_all(texts(), DataType::Float64)
-            } else {
-                list.clone()
-            };
             let is_found =
-                array_has(comparable, value.clone()).or(Check::Unknown.of([list.clone()]));
+                search((list, element), (value, &of)).or(Check::Unknown.of([list.clone()]));
             return Ok(Transformed::yes(is_found.and(!array_empty(list.clone()))));
         }
         // The other operators compare with the least or greatest element, and '10' is less than '9'.
@@ -49,6 +38,22 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         _ => {}
     }
     Ok(Transformed::no(expression))
+}
+
+/// Whether an array has a value. Both come with their types.
+fn search((list, element): (&Expr, &DataType), (value, of): (&Expr, &DataType)) -> Expr {
+    let cast_all = |list, to| cast(list, DataType::new_list(to, true));
+    let texts = || cast_all(list.clone(), DataType::Utf8);
+    let is_float = of.is_floating() && value.as_literal().is_none();
+    if element.is_floating() && of.is_numeric() || is_float && element.is_numeric() {
+        // Arrow reads a text as the nearest float, but not a long numeric.
+        let list =
+            cast_all(if element.is_decimal() { texts() } else { list.clone() }, DataType::Float64);
+        return array_has(list, cast(value.clone(), DataType::Float64));
+    }
+    // DataFusion finds no common type for a numeric and other numbers, but it reads texts.
+    let needs_texts = of.is_decimal() && element.is_integer();
+    array_has(if needs_texts { texts() } else { list.clone() }, value.clone())
 }
 
 /// The optimiser intersects two lists for the same value by the texts of their items, and forgets `NULL`. It

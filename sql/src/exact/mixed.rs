@@ -1,4 +1,4 @@
-//! A float and a numeric that meet in `VALUES`, `UNION`, `USING`, `IN (SELECT ..)` or `CASE x WHEN`.
+//! A float and a numeric that meet in `VALUES`, a set operation, `IN (SELECT ..)` or `CASE x WHEN`.
 //!
 //! As in PostgreSQL, the float wins, unless it only repeats literals, which are numerics there. DataFusion then
 //! casts those, and `casts` lets that fail where it would round.
@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::common::{DFSchema, NullEquality, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_schema::cast_subquery;
 use datafusion::logical_expr::{
     Case, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, cast,
 };
+
+use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 
 use super::Rewritten;
 
@@ -81,6 +83,11 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             let keys = when_then_expr.iter_mut().map(|(key, _)| &mut **key);
             unify(keys.chain([&mut **value]).collect(), inputs)?
         }
+        // A second cast tells `1::float` from a 1 that DataFusion casts later.
+        Expr::Cast(it) if it.field.data_type().is_floating() && it.expr.as_literal().is_some() => {
+            *it.expr = cast((*it.expr).clone(), it.field.data_type().clone());
+            true
+        }
         Expr::InSubquery(test) if has_floats(&test.subquery.subquery, 0) => {
             give_way(&mut test.expr, inputs)?
         }
@@ -115,18 +122,25 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
                     && step.inputs.iter().any(|it| has_floats(it, at))
                 {
                     for input in step.inputs.iter_mut().filter(|it| is_numeric(it)) {
-                        *input = as_floats(input, at)?;
+                        *input = cast_column(input, at, &DataType::Float64)?;
                     }
                 }
             }
         }
-        LogicalPlan::Join(step) => {
-            let (left, right) = (step.left.schema(), step.right.schema());
-            for (of_left, of_right) in &mut step.on {
-                if is_float(of_left, left, Some(&step.left))? {
-                    give_way(of_right, right)?;
-                } else if is_float(of_right, right, Some(&step.right))? {
-                    give_way(of_left, left)?;
+        // `INTERSECT` and `EXCEPT`. Their result would keep the types of the left side.
+        LogicalPlan::Join(step) if step.null_equality == NullEquality::NullEqualsNull => {
+            for at in columns {
+                let types =
+                    [&step.left, &step.right].map(|it| it.schema().field(at).data_type().clone());
+                let has_float = has_floats(&step.left, at) || has_floats(&step.right, at);
+                let common = match types.iter().any(DataType::is_decimal) && has_float {
+                    true => Some(DataType::Float64),
+                    false => type_union_coercion(&types[0], &types[1]),
+                };
+                if let Some(common) = common.filter(|it| it.is_numeric() || it.is_temporal()) {
+                    for side in [&mut step.left, &mut step.right] {
+                        *side = cast_column(side, at, &common)?;
+                    }
                 }
             }
         }
@@ -135,11 +149,18 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
     Ok(node)
 }
 
-/// A step that casts one column.
-fn as_floats(input: &Arc<LogicalPlan>, at: usize) -> Result<Arc<LogicalPlan>> {
-    let mut columns: Vec<_> = input.schema().iter().map(Expr::from).collect();
-    let (table, field) = input.schema().qualified_field(at);
+/// The step with another type for one column.
+fn cast_column(step: &Arc<LogicalPlan>, at: usize, to: &DataType) -> Result<Arc<LogicalPlan>> {
+    let (table, field) = step.schema().qualified_field(at);
+    if field.data_type() == to {
+        return Ok(step.clone());
+    }
+    // The cast can make values equal.
+    if let LogicalPlan::Distinct(Distinct::All(input)) = &**step {
+        return Ok(Arc::new(LogicalPlan::Distinct(Distinct::All(cast_column(input, at, to)?))));
+    }
+    let mut columns: Vec<_> = step.schema().iter().map(Expr::from).collect();
     columns[at] =
-        cast(columns[at].clone(), DataType::Float64).alias_qualified(table.cloned(), field.name());
-    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input.clone())?)))
+        cast(columns[at].clone(), to.clone()).alias_qualified(table.cloned(), field.name());
+    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, step.clone())?)))
 }

@@ -11,6 +11,7 @@ mod kernels;
 mod lists;
 mod mixed;
 mod quotients;
+mod signs;
 mod sums;
 mod times;
 mod windows;
@@ -78,9 +79,14 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     node.transform_data(|node| rewrite(node, values))?
         .transform_data(|node| rewrite(node, casts::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
-        .transform_data(|node| rewrite(node, floats::unsign_zero))?
+        .transform_data(|node| rewrite(node, signs::check))?
         .transform_data(hide_grouping_keys)?
-        .transform_data(sums::widen)
+        .transform_data(|node| match node {
+            LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
+                sums::widen(node)?.transform_data(signs::check_results)
+            }
+            other => Ok(Transformed::no(other)),
+        })
 }
 
 /// Whether a type passes the test, or one of its elements or fields does.

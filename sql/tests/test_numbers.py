@@ -161,13 +161,21 @@ class Numbers(Case):
     def test_a_set_operation_gives_the_common_type(self):
         self.assert_as_postgresql([
             (f"x / 2 FROM (SELECT 1 AS x {rest}) t",) for rest in ["EXCEPT SELECT 2.5::float", "INTERSECT SELECT 1::numeric"]
-        ] + [("9007199254740992::float UNION SELECT 9007199254740993::numeric(30)",)])
+        ] + [("9007199254740992::float UNION SELECT 9007199254740993::numeric(30)",), ("9::float UNION SELECT '10' ORDER BY 1",)])
+        halves = "WITH RECURSIVE r(x) AS (SELECT 1 UNION SELECT 1::float UNION ALL SELECT x / 2 FROM r WHERE x > 0.6) SELECT * FROM r"
+        self.assert_refused("first rows", [(f"* FROM ({halves}) t",)])
 
-    def test_zero_has_no_sign(self):
+    def test_distinct_rows_sort_by_their_expression(self):
+        self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
+
+    def test_zero_and_nan_have_no_sign(self):
         tests = ["CASE z WHEN 0 THEN 1 END", "z IN (0, 1, 2, 3, 4)", "nullif(z, 0)", "z = ANY(array[0, 1]::float[])", "0 = ANY(array[z]::float[])"]
         self.assert_as_postgresql([(f"{test} FROM (VALUES (round(-0.2::float))) t(z)",) for test in tests])
         zeros = "(VALUES (0::float), ('-0'::float), (0::float * -1), (-(0::float)), (-0.0)) t(z)"
         self.assert_as_postgresql([(f"{test} FROM {zeros}",) for test in ["count(DISTINCT z)", "rank() OVER (ORDER BY z)"]])
+        self.assert_as_postgresql([
+            ("0::float = ANY(%s)", [-0.0]), ("'inf'::float * 0 > 0",), ("sum(x) > 0 FROM (VALUES ('inf'::float), ('-inf'::float)) t(x)",),
+        ])
 
     def test_joins_that_merge_columns_are_refused(self):
         self.assert_refused("Write ON", [("1 FROM kv a JOIN kv b USING (key)",), ("1 FROM (kv a NATURAL FULL JOIN kv b)",)])

@@ -17,6 +17,7 @@ use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::fitting;
 use super::{Rewritten, rewrite};
+use crate::error::refuse;
 
 fn uncast(value: Expr) -> Expr {
     match value.unalias() {
@@ -70,6 +71,9 @@ pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
             }
             TypeCoercionRewriter::coerce_union(step)
         }
+        LogicalPlan::RecursiveQuery(ref query) if has_lost_fractions(&query.static_term) => {
+            refuse("an integer beside a fraction in the first rows of WITH RECURSIVE. Cast it")
+        }
         LogicalPlan::Join(mut step) if !step.right.all_out_ref_exprs().is_empty() => {
             step.right = retype_outer((*step.right).clone(), step.left.schema())?.data.into();
             LogicalPlan::Join(step).recompute_schema()
@@ -79,6 +83,15 @@ pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
             other.map_subqueries(|inner| retype_outer(inner, &outer))?.data.recompute_schema()
         }
     }
+}
+
+/// Whether a step of [`convert`] makes integers of a column that has turned out to be of another kind of number.
+fn has_lost_fractions(step: &LogicalPlan) -> bool {
+    let LogicalPlan::Projection(Projection { schema, input, .. }) = step else { return false };
+    schema.fields().iter().zip(input.schema().fields()).any(|(to, from)| {
+        let (to, from) = (to.data_type(), from.data_type());
+        to.is_integer() && (from.is_floating() || from.is_decimal())
+    })
 }
 
 fn retype_outer(inner: LogicalPlan, outer: &DFSchema) -> Rewritten<LogicalPlan> {

@@ -5,8 +5,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::Operator::{Divide, Modulo, Multiply};
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, TryCast, cast, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 
 use super::Rewritten;
 use crate::numeric;
@@ -83,28 +82,6 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
     }
     Ok(Transformed::yes(expression))
-}
-
-/// Adds 0 to each result that may be -0, which removes its sign. In lists, sorts and windows DataFusion compares bits.
-pub(super) fn unsign_zero(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
-    let may_be_signed = match &expression {
-        Expr::Literal(ScalarValue::Float64(Some(float)), _) => {
-            *float == 0.0 && float.is_sign_negative()
-        }
-        Expr::BinaryExpr(both) => matches!(both.op, Multiply | Divide | Modulo),
-        Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) => {
-            expr.get_type(inputs)?.is_string()
-        }
-        // A minus sign has become a call by now.
-        Expr::ScalarFunction(_) => true,
-        _ => false,
-    };
-    match may_be_signed.then(|| expression.get_type(inputs)).transpose()? {
-        Some(of) if of.is_floating() => {
-            Ok(Transformed::yes(expression + lit(ScalarValue::new_zero(&of)?)))
-        }
-        _ => Ok(Transformed::no(expression)),
-    }
 }
 
 fn has(values: &[&mut Expr], test: fn(&DataType) -> bool, inputs: &DFSchema) -> Result<bool> {

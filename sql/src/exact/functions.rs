@@ -14,8 +14,8 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
-use super::UNMERGED;
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
+use super::{UNMERGED, signs};
 use crate::error::{fail, wrap};
 
 fn overflow(of: &DataType) -> DataFusionError {
@@ -59,10 +59,12 @@ pub(super) enum Check {
     Opaque,
     /// Passes a condition on, and keeps the optimiser from merging it with another.
     Unmerged,
+    /// Removes the sign of zero and NaN, also in a list.
+    Unsigned,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -78,6 +80,7 @@ impl Check {
         Self::Nanoseconds,
         Self::Opaque,
         Self::Unmerged,
+        Self::Unsigned,
     ];
 
     fn name(self) -> &'static str {
@@ -97,6 +100,7 @@ impl Check {
             Self::Length => "checked_length",
             Self::Opaque => "opaque",
             Self::Unmerged => UNMERGED,
+            Self::Unsigned => "unsigned_zero",
         }
     }
 
@@ -174,6 +178,7 @@ impl ScalarUDFImpl for Checked {
             (Check::Multiply, [left, right]) => apply(left, right, numeric::mul),
             (Check::Negate, [value]) => unary(value, |array| numeric::neg(array)),
             (Check::Digits, [value]) => unary(value, kernels::check_digits),
+            (Check::Unsigned, [value]) => unary(value, signs::unsign),
             (Check::Days, [value]) => unary(value, kernels::split_days),
             (Check::Opaque | Check::Unmerged, [value, ..]) => Ok(value.clone()),
             (Check::Plain, [value]) => unary(value, kernels::plain),

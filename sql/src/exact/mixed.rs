@@ -47,8 +47,12 @@ fn has_literals(plan: &LogicalPlan, at: usize) -> bool {
     }
 }
 
+fn type_at(plan: &LogicalPlan, at: usize) -> &DataType {
+    plan.schema().field(at).data_type()
+}
+
 fn has_floats(plan: &LogicalPlan, at: usize) -> bool {
-    plan.schema().field(at).data_type().is_floating() && !has_literals(plan, at)
+    type_at(plan, at).is_floating() && !has_literals(plan, at)
 }
 
 fn is_float(value: &Expr, inputs: &DFSchema, input: Option<&LogicalPlan>) -> Result<bool> {
@@ -92,7 +96,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             give_way(&mut test.expr, inputs)?
         }
         Expr::InSubquery(test)
-            if test.subquery.subquery.schema().field(0).data_type().is_decimal()
+            if type_at(&test.subquery.subquery, 0).is_decimal()
                 && is_float(&test.expr, inputs, None)? =>
         {
             test.subquery = cast_subquery(test.subquery.clone(), &DataType::Float64)?;
@@ -117,26 +121,19 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
         }
         LogicalPlan::Union(step) => {
             for at in columns {
-                let is_numeric = |it: &LogicalPlan| it.schema().field(at).data_type().is_decimal();
-                if step.inputs.iter().any(|it| is_numeric(it))
-                    && step.inputs.iter().any(|it| has_floats(it, at))
-                {
-                    for input in step.inputs.iter_mut().filter(|it| is_numeric(it)) {
-                        *input = cast_column(input, at, &DataType::Float64)?;
-                    }
+                let Some(common) = exception(&step.inputs, at) else { continue };
+                for input in &mut step.inputs {
+                    *input = cast_column(input, at, &common)?;
                 }
             }
         }
         // `INTERSECT` and `EXCEPT`. Their result would keep the types of the left side.
         LogicalPlan::Join(step) if step.null_equality == NullEquality::NullEqualsNull => {
             for at in columns {
-                let types =
-                    [&step.left, &step.right].map(|it| it.schema().field(at).data_type().clone());
-                let has_float = has_floats(&step.left, at) || has_floats(&step.right, at);
-                let common = match types.iter().any(DataType::is_decimal) && has_float {
-                    true => Some(DataType::Float64),
-                    false => type_union_coercion(&types[0], &types[1]),
-                };
+                let sides = [step.left.clone(), step.right.clone()];
+                let common = exception(&sides, at).or_else(|| {
+                    type_union_coercion(type_at(&sides[0], at), type_at(&sides[1], at))
+                });
                 if let Some(common) = common.filter(|it| it.is_numeric() || it.is_temporal()) {
                     for side in [&mut step.left, &mut step.right] {
                         *side = cast_column(side, at, &common)?;
@@ -147,6 +144,22 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
         _ => {}
     }
     Ok(node)
+}
+
+/// The common type of a column of a set operation, where DataFusion would choose another.
+fn exception(inputs: &[Arc<LogicalPlan>], at: usize) -> Option<DataType> {
+    let types = || inputs.iter().map(|input| type_at(input, at));
+    if types().any(DataType::is_decimal) && inputs.iter().any(|input| has_floats(input, at)) {
+        return Some(DataType::Float64);
+    }
+    // It would turn numbers into texts to unite them with '10'.
+    let is_quoted = |input: &LogicalPlan| type_at(input, at).is_string() && has_literals(input, at);
+    match inputs {
+        [one, other] | [other, one] if type_at(one, at).is_numeric() && is_quoted(other) => {
+            Some(type_at(one, at).clone())
+        }
+        _ => None,
+    }
 }
 
 /// The step with another type for one column.

@@ -15,11 +15,8 @@ use super::rewrite;
 /// Digits of an addend that leave room for 2^63 rows in 256 bits.
 const MAX_ADDEND_DIGITS: u8 = 57;
 
-/// Widens the addends of a step, and adds a step that gives the sums their old types.
+/// Widens the addends of an aggregate or window step, and adds a step that gives the sums their old types.
 pub(super) fn widen(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    if !matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)) {
-        return Ok(Transformed::no(node));
-    }
     let promised = node.schema().clone();
     let node = rewrite(node, widen_call)?;
     if !node.transformed {

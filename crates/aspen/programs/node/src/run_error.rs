@@ -108,8 +108,8 @@ pub(crate) enum RunError {
     Refused { node: MemberId, why: Refused },
     /// The node cannot go on.
     #[error(
-        "consensus has ended: {0}; nothing that was acknowledged is lost: if the data disk is full \
-         or failing, see to that, then start again"
+        "consensus has ended: {0}; if the data disk is full or failing, nothing that was acknowledged \
+         is lost: see to that, then start again"
     )]
     Ended(String),
     /// Signals cannot be caught.

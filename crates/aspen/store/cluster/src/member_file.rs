@@ -17,7 +17,7 @@ use bytes::Bytes;
 use net_disk::Disk;
 use net_types::{EntityId, lock, lock_for_disk};
 
-use crate::net::KnownStart;
+use crate::net::{KnownStart, MAX_BOOTS};
 use crate::runtime::random;
 use crate::snapshot::ROWS_VERSION;
 
@@ -47,10 +47,12 @@ record! {
         pub starts: Vec<KnownStart> [MAX_CLUSTER_PEERS],
         /// A time that the members have agreed on, in Unix milliseconds; 0 for none.
         pub agreed_ms: u64,
-        /// The highest log index of a membership that the node has known.
+        /// The highest log index of a membership with other voters that the node has known.
         pub members_at: u64,
         /// Random bytes for the node's receipts. They never leave the folder.
         pub secret: Bytes [32],
+        /// The random numbers of the node's last starts. That of the running process comes first.
+        pub boots: Vec<u64> [MAX_BOOTS],
     }
 }
 
@@ -69,7 +71,15 @@ impl MemberRecord {
             agreed_ms: 0,
             members_at: 0,
             secret: (0..4).flat_map(|_| random().to_le_bytes()).collect(),
+            boots: Vec::new(),
         }
+    }
+
+    /// Notes a start, at which the log was opened for the `opening`th time.
+    pub(crate) fn note_start(&mut self, opening: u64) {
+        self.opening = opening;
+        self.boots.truncate(MAX_BOOTS - 1);
+        self.boots.insert(0, random());
     }
 }
 
@@ -187,6 +197,7 @@ mod tests {
             agreed_ms: 10,
             members_at: 11,
             secret: Bytes::from_static(&[12]),
+            boots: vec![13],
         }
     }
 
@@ -195,7 +206,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c"
+            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

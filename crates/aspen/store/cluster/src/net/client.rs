@@ -147,11 +147,12 @@ impl RaftDialer {
         target: u64,
         peer: PeerAddr,
         start: Start,
-        held: Held,
+        (held, boots): (Held, Vec<u64>),
         (receipt, returned): (Receipt, Option<Receipt>),
     ) -> impl Future<Output = Option<(Greeting, Option<Start>)>> + Send + use<> {
         let client = RaftClient { dialer: self.clone(), target, peer };
-        let request = RaftRequest::Greet { start, held, is_open: self.is_open, receipt, returned };
+        let request =
+            RaftRequest::Greet { start, held, boots, is_open: self.is_open, receipt, returned };
         let call = client.call(request, Class::Realtime, GREETING_INTERVAL);
         async move {
             match call.await {

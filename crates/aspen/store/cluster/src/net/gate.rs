@@ -51,14 +51,10 @@ impl Gate {
         self.changed.notify_waiters();
     }
 
-    /// Lets those hear of a refusal who wait for one; whether there is one.
-    pub(super) fn tell(&self) -> bool {
-        let is_shut = self.state.load(Ordering::Acquire) == SHUT;
-        if is_shut {
-            self.state.store(TOLD, Ordering::Release);
-            self.changed.notify_waiters();
-        }
-        is_shut
+    /// Lets those who wait for a refusal hear of it. The gate must be shut.
+    pub(super) fn tell(&self) {
+        self.state.store(TOLD, Ordering::Release);
+        self.changed.notify_waiters();
     }
 
     async fn reaches(&self, state: u8) {
@@ -113,7 +109,7 @@ mod tests {
         gate.shut(why.clone());
         gate.open();
         assert!(!gate.is_open() && gate.refused().now_or_never().is_none());
-        assert!(gate.tell());
+        gate.tell();
         assert_eq!(gate.refused().now_or_never(), Some(why));
     }
 }

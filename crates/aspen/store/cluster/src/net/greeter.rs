@@ -11,6 +11,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use net_types::{EntityId, Instant, PeerAddr, lock};
 use openraft::alias::WatchReceiverOf;
@@ -21,7 +22,7 @@ use super::client::RaftDialer;
 use super::gate::{Gate, Refused};
 use super::message::{RaftReply, Refusal};
 use super::receipt::Receipt;
-use super::starts::{Greeting, GreetingReply, Held, Start, Starts, refusal};
+use super::starts::{Greeting, GreetingReply, Held, Start, Starts, WITHDRAWN, refusal};
 use crate::limits::{CLOCK_NOTE_INTERVAL, GREETING_INTERVAL};
 use crate::member_file::{MemberFile, MemberRecord};
 use crate::runtime::Blocking;
@@ -199,7 +200,8 @@ impl Greeter {
         members: &Membership,
         (sender, from): (u64, EntityId),
         start: Start,
-        (held, receipt): (Held, Receipt),
+        has: (Held, &[u64]),
+        receipt: Receipt,
     ) -> Result<RaftReply, Refusal> {
         if start.addr.entity_id != from {
             return Err(Refusal::Malformed);
@@ -208,7 +210,7 @@ impl Greeter {
         let (answer, unsaved) = {
             let mut starts = lock(&self.starts);
             starts.keep(|node| members.get_node(&node).is_some());
-            let answer = starts.greet(sender, &start, held, now);
+            let answer = starts.greet(sender, &start, has, now);
             let is_welcome = answer.greeting == Greeting::Welcome;
             if is_welcome {
                 starts.keep_receipt(sender, receipt);
@@ -299,12 +301,16 @@ impl Greeter {
             let members = stored.membership();
             let needed = needed(members, self.local());
             self.dialer.peers.agreed.set_only_voter(members.voter_ids().eq([self.local()]));
-            self.note_members(stored.log_id().map_or(0, |id| id.index())).await;
+            // A copy that runs alone must not catch up with its receipts by moving or by adding learners.
+            if members.voter_ids().any(|voter| voter != self.local()) {
+                self.note_members(stored.log_id().map_or(0, |id| id.index())).await;
+            }
             self.greet_once(members, needed, &mut welcomed).await;
             self.note_time().await;
-            self.note_refusal().await;
-            if self.gate.tell() {
-                return;
+            if self.gate.reason().is_some() {
+                self.note_refusal().await;
+                self.withdraw(members, &welcomed).await;
+                return self.gate.tell();
             }
             let now = self.dialer.peers.clock.now();
             if now.since(noted_at) >= NOTE_INTERVAL {
@@ -326,12 +332,28 @@ impl Greeter {
         }
     }
 
+    fn greet(
+        &self,
+        id: u64,
+        addr: PeerAddr,
+        start: Start,
+    ) -> impl Future<Output = Option<(Greeting, Option<Start>)>> + Send + use<> {
+        let returned = lock(&self.starts).receipt(id, addr.entity_id);
+        let (boots, receipt) = (self.file.inspect(|it| it.boots.clone()), *lock(&self.receipt));
+        self.dialer.greet(id, addr, start, (self.held(), boots), (receipt, returned))
+    }
+
+    /// Tells the voters that have welcomed this process that another has refused it.
+    async fn withdraw(&self, members: &Membership, welcomed: &BTreeSet<u64>) {
+        let start = Start { opening: WITHDRAWN, ..self.own.clone() };
+        let voters = members.nodes().filter(|(id, _)| welcomed.contains(id));
+        join_all(voters.map(|(id, member)| self.greet(*id, member.0.clone(), start.clone()))).await;
+    }
+
     /// Greets each voter, and opens the gate as soon as `needed` others have welcomed this process.
     async fn greet_once(&self, members: &Membership, needed: usize, welcomed: &mut BTreeSet<u64>) {
-        let (held, receipt) = (self.held(), *lock(&self.receipt));
-        let greet = |(id, (addr, is_member)): (u64, (PeerAddr, bool))| {
-            let returned = lock(&self.starts).receipt(id, addr.entity_id);
-            let answer = self.dialer.greet(id, addr, self.own.clone(), held, (receipt, returned));
+        let greet = |(id, (addr, is_member))| {
+            let answer = self.greet(id, addr, self.own.clone());
             async move { (id, is_member, answer.await) }
         };
         let calls: Vec<_> = self.others(members).into_iter().map(greet).collect();

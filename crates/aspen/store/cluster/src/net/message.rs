@@ -17,7 +17,7 @@ use bytes::Bytes;
 use net_wire::limits::MAX_ENTRY_BYTES;
 
 use super::receipt::Receipt;
-use super::starts::{Greeting, Held, Start};
+use super::starts::{Greeting, Held, MAX_BOOTS, Start};
 use super::time_estimate::TimeReport;
 use crate::limits::{MAX_APPEND_ENTRIES, MAX_RAFT_MESSAGE_BYTES, SNAPSHOT_PART_BYTES};
 use crate::snapshot::SnapshotId;
@@ -107,6 +107,8 @@ choice! {
             start: Start,
             /// What it has by now.
             held: Held,
+            /// The starts that its folder remembers.
+            boots: Vec<u64> [MAX_BOOTS],
             /// Whether it requires no tokens.
             is_open: bool,
             /// Its newest receipt.
@@ -387,10 +389,11 @@ mod tests {
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 01 0203 01 0405",
+                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 0203 01 0405",
                 RaftRequest::Greet {
                     start: start(),
                     held: Held { next: 300, settled: 7 },
+                    boots: vec![9],
                     is_open: true,
                     receipt: Receipt { members_at: 2, tag: 3 },
                     returned: Some(Receipt { members_at: 4, tag: 5 }),

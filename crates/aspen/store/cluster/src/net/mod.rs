@@ -27,7 +27,7 @@ pub use message::decode_anything;
 pub(crate) use message::{MAX_ENTRIES_BYTES, Refusal};
 pub(crate) use peers::Peers;
 pub(crate) use server::RaftService;
-pub(crate) use starts::{KnownStart, Start};
+pub(crate) use starts::{KnownStart, MAX_BOOTS, Start};
 pub(crate) use time_estimate::TimeEstimate;
 pub use transport::{Transport, TransportError, TransportFuture};
 pub(crate) use trust::Trust;

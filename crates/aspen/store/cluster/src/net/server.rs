@@ -112,7 +112,8 @@ impl RaftService {
         if let RaftRequest::Join { .. } = frame.request {
             return Ok(RaftReply::Joined {});
         }
-        if let RaftRequest::Greet { start, held, is_open, receipt, returned } = frame.request {
+        if let RaftRequest::Greet { start, held, boots, is_open, receipt, returned } = frame.request
+        {
             returned.into_iter().for_each(|own| self.greeter.check_receipt(own));
             if is_open && self.was_guarded(from) {
                 return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
@@ -126,7 +127,7 @@ impl RaftService {
             }
             return self
                 .greeter
-                .answer(members, (frame.sender, from), start, (held, receipt))
+                .answer(members, (frame.sender, from), start, (held, &boots), receipt)
                 .await;
         }
         ensure(self.is_within_reach(&frame.request), || Refusal::Malformed)?;

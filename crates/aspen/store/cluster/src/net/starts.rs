@@ -1,11 +1,11 @@
 //! Which process is a member: what its starts so far say of the next one.
 //!
 //! A data folder counts the starts of its node, and each process draws a number of its own. A process
-//! that is not the one known of a member succeeds it if it is a later start, and if the known one is
-//! gone: it had the same address, or has been silent for a while. Any other runs on a copy of the
-//! folder. A copy that was made since the last start counts as many starts as the folder itself; it is
-//! known by the entries that it lacks. Invariant: the starts that are accepted of one identity only rise,
-//! and so do the entries that they have.
+//! that is not the one known of a member succeeds it if it is a later start whose folder remembers the known one,
+//! and if the known one is gone: it had the same address, or has been silent for a while. Any other runs on a
+//! copy of the folder. A copy that was made since the last start is known by the entries that it lacks.
+//! Invariant: the entries that the accepted starts of one identity have only rise, and so do their counts, unless
+//! a process withdraws because another voter has refused it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +23,11 @@ const SILENCE: Duration = GREETING_INTERVAL.saturating_mul(3);
 const ON_THE_WAY: Duration = Duration::from_secs(1);
 
 const _: () = assert!(ON_THE_WAY.as_millis() < GREETING_INTERVAL.as_millis());
+
+/// Starts that a folder remembers. Beyond them only the count tells a copy from a later start.
+pub(crate) const MAX_BOOTS: usize = 64;
+/// The `opening` of a start that was refused. Voters that have welcomed it must not hold it against the true folder.
+pub(super) const WITHDRAWN: u64 = 0;
 
 /// How long it is told that a process was refused.
 const TOLD: Duration = Duration::from_secs(300);
@@ -75,6 +80,15 @@ numbers! {
 }
 
 impl Start {
+    /// Whether this start, whose folder remembers `boots`, comes after `known`.
+    fn follows(&self, known: &Start, boots: &[u64]) -> bool {
+        match self.opening.saturating_sub(known.opening) {
+            0 => false,
+            since if since >= MAX_BOOTS as u64 => true,
+            _ => known.opening == WITHDRAWN || boots.contains(&known.boot),
+        }
+    }
+
     /// Where the process is, for people.
     pub(crate) fn place(&self) -> String {
         self.addr.addrs.first().map_or_else(|| "an unknown address".into(), ToString::to_string)
@@ -122,12 +136,12 @@ impl Starts {
         Self(known.collect())
     }
 
-    /// Judges a greeting of `node`, which has `held` by now.
+    /// Judges a greeting of `node`, which has `held` by now, and whose folder remembers the starts `boots`.
     pub(crate) fn greet(
         &mut self,
         node: u64,
         start: &Start,
-        held: Held,
+        (held, boots): (Held, &[u64]),
         now: Instant,
     ) -> GreetingReply {
         let is_same_node = |known: &&mut Known| known.start.addr.entity_id == start.addr.entity_id;
@@ -137,6 +151,9 @@ impl Starts {
         let settled = known.settled.max(held.settled);
         if known.start.boot == start.boot {
             (known.heard_at, known.settled) = (now, settled);
+            if start.opening == WITHDRAWN {
+                (known.start.opening, known.is_durable) = (WITHDRAWN, false);
+            }
             let mut is_news = false;
             if let Some(rival) = &mut known.rival
                 && rival.refused.is_none()
@@ -155,7 +172,7 @@ impl Starts {
         };
         let is_silent = now.since(known.heard_at) >= SILENCE;
         let lives = known.heard_at >= rival.since + ON_THE_WAY;
-        let is_later = start.opening > known.start.opening && held.next >= known.settled;
+        let is_later = start.follows(&known.start, boots) && held.next >= known.settled;
         let greeting = match is_later {
             true if lives => Greeting::Copied,
             true if is_silent || start.addr == known.start.addr => {
@@ -272,7 +289,8 @@ mod tests {
         Start { opening, boot, addr }
     }
 
-    const NOTHING: Held = Held { next: 0, settled: 0 };
+    /// No entries, and a folder that remembers the starts 1 to 3.
+    const NOTHING: (Held, &[u64]) = (Held { next: 0, settled: 0 }, &[1, 2, 3]);
 
     /// The last of these greetings of node 3: milliseconds, opening, boot and port.
     fn last(greetings: &[(u64, u64, u64, u16)]) -> Greeting {
@@ -307,6 +325,13 @@ mod tests {
             (&[(0, 5, 1, 1), (9, 5, 2, 1)], Outdated),
             (&[(0, 5, 1, 1), (9, 3, 2, 1)], Outdated),
             (&[(0, 5, 1, 1), (silence, 3, 2, 2)], Outdated),
+            // A copy from before start 9, which has started often since.
+            (&[(0, 5, 9, 1), (9, 8, 2, 1)], Outdated),
+            // Start 9 is too long ago to be remembered.
+            (&[(0, 5, 9, 1), (9, 5 + MAX_BOOTS as u64, 2, 1)], Welcome),
+            // Another voter has refused start 9.
+            (&[(0, 8, 9, 1), (5, WITHDRAWN, 9, 1), (9, 6, 2, 1)], Welcome),
+            (&[(0, 5, 1, 1), (5, WITHDRAWN, 9, 1), (9, 5, 2, 1)], Outdated),
             // The known process stays welcome.
             (&[(0, 5, 1, 1), (9, 5, 2, 2), (20, 5, 1, 1)], Welcome),
         ] {
@@ -316,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_later_start_without_entries_that_the_member_had_is_outdated_however_often_it_starts() {
-        let has = |next, settled| Held { next, settled };
+        let has = |next, settled| (Held { next, settled }, NOTHING.1);
         let mut starts = Starts::new(&[], at(0));
         starts.greet(3, &start(5, 1, 1), has(9, 7), at(0));
         starts.greet(3, &start(5, 1, 1), has(30, 20), at(1));

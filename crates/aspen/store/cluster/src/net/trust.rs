@@ -34,6 +34,7 @@ const ASKED_AT_ONCE: usize = 16;
 /// Decides whose messages are heard.
 pub(crate) struct Trust {
     peers: Arc<Peers>,
+    own: EntityId,
     /// Whether the mesh's secret is enough where no majority denies a sender.
     is_secret_enough: bool,
     questions: Mutex<Questions>,
@@ -56,13 +57,18 @@ impl Drop for Asking<'_> {
 }
 
 impl Trust {
-    pub(crate) fn new(peers: Arc<Peers>, is_secret_enough: bool) -> Self {
+    pub(crate) fn new(peers: Arc<Peers>, own: EntityId, is_secret_enough: bool) -> Self {
         let (questions, finder, inviters) = Default::default();
-        Self { peers, is_secret_enough, questions, finder, inviters }
+        Self { peers, own, is_secret_enough, questions, finder, inviters }
     }
 
     pub(crate) fn invited_by(self, inviters: Vec<PeerAddr>) -> Self {
         Self { inviters, ..self }
+    }
+
+    /// Whether the membership lists this node. An earlier member may have had its number.
+    fn has_arrived(&self, members: &Membership) -> bool {
+        members.get_node(&self.peers.local).is_some_and(|member| member.0.entity_id == self.own)
     }
 
     /// What may be done with a message of the node that sends as `sender` and has the identity
@@ -76,7 +82,7 @@ impl Trust {
         let (members, mut finder) = (stored.membership(), lock(&self.finder));
         if members.nodes().next().is_none() {
             *finder = Some((sender, from));
-        } else if members.get_node(&self.peers.local).is_some() {
+        } else if self.has_arrived(members) {
             *finder = None;
         }
         match is_listed(members, sender, from) || *finder == Some((sender, from)) {
@@ -108,7 +114,7 @@ impl Trust {
         let finder = lock(&self.finder).map(|(_, entity_id)| {
             (false, PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() })
         });
-        let is_new = members.get_node(&self.peers.local).is_none();
+        let is_new = !self.has_arrived(members);
         let inviters = self.inviters.iter().filter(|_| is_new).map(|addr| (false, addr.clone()));
         let calls: Vec<_> = others
             .chain(finder)
@@ -206,7 +212,7 @@ mod tests {
         let witnesses = Arc::new(Witnesses { know, asked: AtomicUsize::new(0) });
         let peers =
             Peers::new(1, witnesses.clone(), Arc::new(SystemClock::new()), Default::default());
-        let trust = Trust::new(Arc::new(peers), true);
+        let trust = Trust::new(Arc::new(peers), entity(1), true);
         (trust, witnesses, StoredMembership::new(None, voters(&[1, 2, 3])))
     }
 
@@ -233,6 +239,14 @@ mod tests {
         assert!(!is_heard(&trust, &founders, 8, entity(8)).await);
         assert!(!is_heard(&trust, &with_own, 7, entity(7)).await);
         assert!(!is_heard(&trust, &founders, 7, entity(7)).await, "it has been a member");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_node_follows_its_finder_past_an_earlier_member_with_its_number() {
+        let (trust, _, earlier) = among(Some(&[1, 2, 3]));
+        let trust = Trust { own: entity(9), ..trust };
+        assert!(is_heard(&trust, &StoredMembership::default(), 7, entity(7)).await);
+        assert!(is_heard(&trust, &earlier, 7, entity(7)).await);
     }
 
     #[tokio::test(start_paused = true)]

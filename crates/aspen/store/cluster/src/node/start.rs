@@ -27,7 +27,6 @@ use crate::net::{
     Greeter, MAX_ENTRIES_BYTES, PassedTimes, Peers, RaftDialer, RaftService, Start, Transport,
     Trust,
 };
-use crate::runtime::random;
 use crate::snapshot::{Receiver, Spool};
 use crate::state::Progress;
 use crate::storage::{LogStore, StateMachine};
@@ -125,7 +124,8 @@ async fn build(
         append_deadline,
         is_open,
     };
-    let start = Start { opening: log.opening(), boot: random(), addr: config.addr.clone() };
+    let boot = file.inspect(|record| record.boots.first().copied().unwrap_or_default());
+    let start = Start { opening: log.opening(), boot, addr: config.addr.clone() };
     // A folder in which a join has begun may be a copy too.
     let has_members = store.progress().membership.nodes().next().is_some();
     let resumes_join =
@@ -139,7 +139,7 @@ async fn build(
     let service = RaftService {
         raft: raft.clone(),
         peers: peers.clone(),
-        trust: Trust::new(peers.clone(), config.authorizer.trusts_mesh())
+        trust: Trust::new(peers.clone(), config.addr.entity_id, config.authorizer.trusts_mesh())
             .invited_by(config.inviters.clone()),
         state,
         receiver: Arc::new(tokio::sync::Mutex::new(Receiver::new(snapshots))),

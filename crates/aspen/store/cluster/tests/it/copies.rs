@@ -1,4 +1,4 @@
-//! Old copies of a data folder, which know none of the members that run.
+//! Old copies of a data folder, and the members that stop them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ async fn expect_refusal(node: &ClusterNode) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_founders_copy_is_refused_by_its_receipt_however_much_it_has_written_meanwhile() {
+async fn a_founders_copy_is_refused_by_its_receipt_whatever_it_has_done_alone() {
     let (mut cluster, old) = grown().await;
     cluster.stop(2).await;
     cluster.stop(3).await;
@@ -57,6 +57,8 @@ async fn a_founders_copy_is_refused_by_its_receipt_however_much_it_has_written_m
     for n in 0..50 {
         put(&alone, &format!("k{n}"), "v").await.unwrap();
     }
+    alone.add_learner(MemberId(4), addr(4)).await.unwrap();
+    settle().await;
     cluster.stop(1).await;
     let alone = start_guarded(&cluster, &old).await;
     cluster.start(3).await;
@@ -111,4 +113,30 @@ async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
     }
     cluster.disks.insert(2, old);
     expect_refusal(cluster.start(2).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_make_no_copy_newer_and_its_refusal_leaves_room_for_the_true_folder() {
+    let mut cluster = TestCluster::formed(3).await;
+    settle().await;
+    cluster.stop(3).await;
+    let old = copy(&cluster.disks[&3]);
+    // Only node 1 sees the next start, and the log stays as long as it is.
+    cluster.stop(2).await;
+    cluster.start(3).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.stop(1).await;
+    cluster.stop(3).await;
+    let newest = cluster.disks.insert(3, old).unwrap();
+    for _ in 0..5 {
+        cluster.start(3).await;
+        cluster.stop(3).await;
+    }
+    cluster.start(1).await;
+    cluster.start(2).await;
+    expect_refusal(cluster.start(3).await).await;
+    cluster.stop(3).await;
+    cluster.disks.insert(3, newest);
+    let third = cluster.start(3).await;
+    assert!(tokio::time::timeout(Duration::from_secs(30), third.refused()).await.is_err());
 }

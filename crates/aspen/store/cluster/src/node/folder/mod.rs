@@ -86,7 +86,7 @@ pub(super) fn open(config: &ClusterConfig) -> Result<Folder, StartError> {
         })?;
     }
     ensure_continuous(progress.applied, log.purged(), &log.term_ends())?;
-    record.opening = log.opening();
+    record.note_start(log.opening());
     store.tidy()?;
     let file = Arc::new(MemberFile::new(disk, record));
     file.write()?;

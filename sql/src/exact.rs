@@ -2,6 +2,7 @@
 //!
 //! Invariant: each column keeps its name, by which later steps find it.
 
+mod aggregates;
 mod branches;
 mod casts;
 mod floats;
@@ -41,6 +42,7 @@ type Rewritten<T> = Result<Transformed<T>>;
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) {
     Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
+    aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
 }
 
 /// Our rules around those that give operands their common types.
@@ -82,9 +84,9 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
         .transform_data(|node| rewrite(node, signs::check))?
         .transform_data(hide_grouping_keys)?
         .transform_data(|node| match node {
-            LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => {
-                sums::widen(node)?.transform_data(signs::check_results)
-            }
+            LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => rewrite(node, aggregates::check)?
+                .transform_data(sums::widen)?
+                .transform_data(signs::check_results),
             other => Ok(Transformed::no(other)),
         })
 }

@@ -177,6 +177,15 @@ class Numbers(Case):
             ("0::float = ANY(%s)", [-0.0]), ("'inf'::float * 0 > 0",), ("sum(x) > 0 FROM (VALUES ('inf'::float), ('-inf'::float)) t(x)",),
         ])
 
+    def test_a_moving_window_forgets_the_rows_that_leave_it(self):
+        for first in ["1e20", "'inf'", "'nan'"]:
+            rows = f"FROM (VALUES (1, {first}::float), (2, 1), (3, 2), (4, NULL), (5, 3)) t(n, x) ORDER BY n OFFSET 2"
+            self.assert_as_postgresql([(f"{of}(x) OVER (ORDER BY n ROWS 1 PRECEDING) {rows}",) for of in ["sum", "avg", "var_pop"]])
+
+    def test_the_extremes_of_groups_may_be_infinite(self):
+        rows = "FROM (VALUES (1, 'inf'::float), (2, 1), (2, 'nan'), (2, 5), (3, '-inf')) t(n, x) GROUP BY n ORDER BY n"
+        self.assert_as_postgresql([(f"min(x), max(x) > 5 AS is_large {rows}",)])
+
     def test_joins_that_merge_columns_are_refused(self):
         self.assert_refused("Write ON", [("1 FROM kv a JOIN kv b USING (key)",), ("1 FROM (kv a NATURAL FULL JOIN kv b)",)])
 

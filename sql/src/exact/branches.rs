@@ -71,8 +71,8 @@ pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
             }
             TypeCoercionRewriter::coerce_union(step)
         }
-        LogicalPlan::RecursiveQuery(ref query) if has_lost_fractions(&query.static_term) => {
-            refuse("an integer beside a fraction in the first rows of WITH RECURSIVE. Cast it")
+        LogicalPlan::RecursiveQuery(ref query) if has_wrong_kind(&query.static_term) => {
+            refuse("mixed types in the first rows of WITH RECURSIVE. Cast them")
         }
         LogicalPlan::Join(mut step) if !step.right.all_out_ref_exprs().is_empty() => {
             step.right = retype_outer((*step.right).clone(), step.left.schema())?.data.into();
@@ -85,12 +85,13 @@ pub(super) fn retype(node: LogicalPlan) -> Result<LogicalPlan> {
     }
 }
 
-/// Whether a step of [`convert`] makes integers of a column that has turned out to be of another kind of number.
-fn has_lost_fractions(step: &LogicalPlan) -> bool {
+/// Whether a step of [`convert`] makes integers or texts of a column that has turned out to hold other values.
+fn has_wrong_kind(step: &LogicalPlan) -> bool {
     let LogicalPlan::Projection(Projection { schema, input, .. }) = step else { return false };
     schema.fields().iter().zip(input.schema().fields()).any(|(to, from)| {
         let (to, from) = (to.data_type(), from.data_type());
         to.is_integer() && (from.is_floating() || from.is_decimal())
+            || to.is_string() && !from.is_string()
     })
 }
 

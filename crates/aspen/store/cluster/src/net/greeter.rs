@@ -363,7 +363,8 @@ impl Greeter {
                 self.gate.open();
             }
             let Some((id, is_member, answer)) = answers.next().await else { return };
-            if let Some((greeting, other)) = answer
+            // A stranger may belong to a cluster that has grown from a copy. Members know better.
+            if let Some((greeting, other)) = answer.filter(|_| is_member || welcomed.is_empty())
                 && self.hear(greeting, other)
                 && is_member
             {

@@ -114,12 +114,15 @@ impl RaftService {
         }
         if let RaftRequest::Greet { start, held, boots, is_open, receipt, returned } = frame.request
         {
-            returned.into_iter().for_each(|own| self.greeter.check_receipt(own));
             if is_open && self.was_guarded(from) {
                 return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
             }
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
+            // Other nodes have voters to ask. The receipt of a copy that has grown on its own must not end them.
+            if let Some(own) = returned.filter(|_| members.voter_ids().eq([self.peers.local])) {
+                self.greeter.check_receipt(own);
+            }
             if members.get_node(&frame.sender).is_none_or(|member| member.0.entity_id != from) {
                 self.note_unknown(frame.sender, from);
                 // It has nothing to fear from this node.

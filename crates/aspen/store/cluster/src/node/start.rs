@@ -167,6 +167,7 @@ async fn build(
         runtime,
         differences,
         transfer_term: 0.into(),
+        bars: Mutex::default(),
     };
     Ok((Arc::new(consensus), service))
 }
@@ -238,7 +239,7 @@ impl ClusterNode {
             return Err(error);
         }
         let parts = assemble(consensus, service, reserve);
-        parts.consensus.run(patience.is_none()).await?;
+        parts.consensus.run().await?;
         let leftovers = Leftovers {
             spool: parts.upkeep.spool.clone(),
             receiver: parts.service.receiver.clone(),

@@ -140,3 +140,55 @@ async fn restarts_make_no_copy_newer_and_its_refusal_leaves_room_for_the_true_fo
     let third = cluster.start(3).await;
     assert!(tokio::time::timeout(Duration::from_secs(30), third.refused()).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_voters_of_a_copy_do_not_end_the_true_folder() {
+    let (mut cluster, old) = grown().await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+    let newest = cluster.disks.insert(1, old).unwrap();
+    let alone = cluster.start(1).await.clone();
+    settle().await;
+    for n in 0..50 {
+        put(&alone, &format!("k{n}"), "v").await.unwrap();
+    }
+    alone.add_learner(MemberId(4), addr(4)).await.unwrap();
+    alone.change_membership(&[1, 4].map(MemberId)).await.unwrap();
+    settle().await;
+    cluster.stop(1).await;
+    cluster.disks.insert(1, newest);
+    cluster.start(2).await;
+    let first = cluster.start(1).await;
+    assert!(tokio::time::timeout(Duration::from_secs(30), first.refused()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_with_the_founders_number_does_not_take_the_founders_place() {
+    let mut cluster = TestCluster::unformed(2).await;
+    let first = cluster.nodes[&1].clone();
+    first.init().await.unwrap();
+    // Several messages long, and the founder is the only voter in all of them.
+    for n in 0..8 {
+        put(&first, &format!("k{n}"), &"v".repeat(16 << 10)).await.unwrap();
+    }
+    first.add_learner(MemberId(2), addr(2)).await.unwrap();
+    cluster.change_voters(&[MemberId(2)]).await;
+    cluster.stop(1).await;
+    let leader = cluster.nodes[&cluster.leader().await].clone();
+    let new = ClusterConfig { addr: addr(9), ..config(1, Arc::new(MemoryDisk::new())) };
+    let new = ClusterNode::start(new, cluster.mesh.end(9)).await.unwrap();
+    cluster.mesh.attach(9, &new);
+    let interrupt = async {
+        while !new.is_initialized() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        cluster.mesh.cut(2, 9);
+    };
+    tokio::join!(leader.add_learner(MemberId(1), addr(9)), interrupt).0.unwrap();
+    settle().await;
+    assert_eq!(new.cluster_state().nodes[0].addr, addr(1), "it has only the first entries");
+    assert!(!new.is_leader());
+    cluster.mesh.heal();
+    settle().await;
+    assert_eq!(new.applied(), leader.applied());
+}

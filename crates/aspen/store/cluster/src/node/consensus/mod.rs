@@ -7,7 +7,7 @@ mod applied;
 mod checkpoint;
 mod lease;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use aspen_api::cluster::{Machine, with_member_names};
 use aspen_api::limits::MAX_MACHINE_NAME_BYTES;
 use aspen_api::{ApiError, ErrorCode, Key, MemberId};
-use net_types::{EntityId, Instant, PeerAddr};
+use net_types::{EntityId, Instant, PeerAddr, lock};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, Instant as _, Raft, RaftMetrics, ServerState};
@@ -48,6 +48,15 @@ pub(crate) struct Consensus {
     pub(super) differences: Mutex<BTreeMap<Key, String>>,
     /// The last term in which this node may have asked another one to lead.
     pub(super) transfer_term: AtomicU64,
+    pub(super) bars: Mutex<BTreeSet<Bar>>,
+}
+
+/// A reason for which a node does not stand for election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Bar {
+    Starting,
+    DamagedLog,
+    DifferentState,
 }
 
 /// Tells of changes of members, leader and term.
@@ -103,15 +112,22 @@ pub(super) async fn in_time<T>(
 }
 
 impl Consensus {
-    /// Starts to take part. A node that must not stand for election yet is told so later (`elect`).
-    pub(super) async fn run(&self, may_stand: bool) -> Result<(), StartError> {
-        if !may_stand {
-            // Standing for election would break the same promise as voting for another.
-            self.raft.runtime_config().elect(false);
-        }
+    /// Starts to take part, but not to stand for election.
+    pub(super) async fn run(&self) -> Result<(), StartError> {
+        self.set_bar(Bar::Starting, true);
         self.raft.run();
         // Once consensus answers, it has told what it found: members, term and vote.
         self.raft.with_raft_state(|_| ()).await.map_err(of_start)
+    }
+
+    /// The node stands for election while no bar is set.
+    pub(super) fn set_bar(&self, bar: Bar, is_set: bool) {
+        let mut bars = lock(&self.bars);
+        match is_set {
+            true => bars.insert(bar),
+            false => bars.remove(&bar),
+        };
+        self.raft.runtime_config().elect(bars.is_empty());
     }
 
     /// The node's own number.

@@ -23,7 +23,7 @@ use net_wire::Class;
 
 use crate::condition::Condition;
 use crate::net::Peers;
-use crate::node::consensus::Consensus;
+use crate::node::consensus::{Bar, Consensus};
 use crate::node::members::Members;
 use crate::node::read::Reader;
 use crate::node::replica::Replica;
@@ -105,7 +105,7 @@ impl Comparison {
                 true => tracing::error!("the state of this node differs from that of the others"),
                 false => tracing::info!("the state of this node is that of the others again"),
             }
-            self.consensus.raft.runtime_config().elect(!is_different);
+            self.consensus.set_bar(Bar::DifferentState, is_different);
         }
         if is_different && self.consensus.is_leader() {
             // Without another voter there is none to lead.

@@ -21,7 +21,7 @@ use openraft::errors::Fatal;
 use tokio::task::JoinSet;
 
 use super::config::CheckpointPolicy;
-use super::consensus::{Backlog, Consensus};
+use super::consensus::{Backlog, Bar, Consensus};
 use super::members::Members;
 use super::replica::Replica;
 use crate::condition::{Condition, stopped};
@@ -93,19 +93,29 @@ impl Upkeep {
         tasks.spawn(self.clone().greet());
         tasks.spawn(self.clone().watch_followers());
         tasks.spawn(self.clone().send_watchers_away());
-        if let Some(patience) = patience {
-            tasks.spawn(self.clone().stand_after(patience));
-        }
+        tasks.spawn(self.clone().stand_after(patience));
         tasks.spawn(self.replica.reader.voter_probe.clone().run());
         tasks.spawn(comparison.run());
         tasks.spawn(leftovers.remove());
     }
 
-    /// Lets the node stand for election once `patience` is over and the others have welcomed it.
-    async fn stand_after(self: Arc<Self>, patience: Duration) {
-        tokio::time::sleep(patience).await;
+    /// Lets the node stand for election once `patience` is over, the others have welcomed it, and its log lists it.
+    async fn stand_after(self: Arc<Self>, patience: Option<Duration>) {
+        // Standing for election would break the same promise as voting for another.
+        if let Some(patience) = patience {
+            tokio::time::sleep(patience).await;
+        }
         self.consensus.greeter.gate.opened().await;
-        self.consensus.raft.runtime_config().elect(true);
+        // Consensus knows only numbers. In an old entry, the only voter may be an earlier node with this number.
+        let own = self.consensus.config.addr.entity_id;
+        // A voter whose removal is not committed may have to lead once more.
+        let is_listed = |metrics: &RaftMetrics<Types>| {
+            let both = [&metrics.membership_config, &metrics.committed_membership_config];
+            both.iter().any(|members| members.nodes().any(|(_, member)| member.0.entity_id == own))
+        };
+        if self.consensus.wait_for(is_listed).await.is_ok() {
+            self.consensus.set_bar(Bar::Starting, false);
+        }
     }
 
     /// Greets the voters, and ends consensus if this process is not the process that they know.
@@ -350,7 +360,7 @@ impl Upkeep {
                 Ok(Err(error)) => {
                     tracing::error!(%error, "the log is damaged; this node no longer votes");
                     self.condition.note_damage();
-                    self.consensus.raft.runtime_config().elect(false);
+                    self.consensus.set_bar(Bar::DamagedLog, true);
                     return;
                 }
                 Err(_) => return,

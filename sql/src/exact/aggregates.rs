@@ -1,13 +1,14 @@
 //! Aggregates of floats without two shortcuts of DataFusion.
 //!
 //! A moving window subtracts the rows that leave it, which keeps their rounding errors, and NaN for good. `min` and
-//! `max` of groups start from the largest finite float, and lose their result at a NaN.
+//! `max` of groups start from the largest finite float, and lose their result at a NaN. Statistics such as `var_pop`
+//! may turn NaN or infinity into an ordinary number, so they refuse both.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::concat;
-use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::arrow::datatypes::{DataType, FieldRef, Float64Type};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue, internal_err};
 use datafusion::error::Result;
@@ -20,6 +21,8 @@ use datafusion::logical_expr::{
 };
 
 use super::Rewritten;
+use super::functions::Check;
+use crate::error::refuse;
 
 /// The functions that may travel to the replica of a log.
 pub(super) fn extremes() -> [AggregateUDF; 2] {
@@ -35,6 +38,7 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
     if !is_call || !expression.get_type(inputs)?.is_floating() {
         return Ok(Transformed::no(expression));
     }
+    let has_changed = require_finite(&mut expression);
     let is_extreme = |function: &AggregateUDF| matches!(function.name(), "min" | "max");
     let function = match &mut expression {
         Expr::AggregateFunction(call) => Some(&mut call.func).filter(|it| is_extreme(it)),
@@ -44,9 +48,36 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         },
         _ => None,
     };
-    let Some(function) = function else { return Ok(Transformed::no(expression)) };
+    let Some(function) = function else {
+        return Ok(Transformed::new_transformed(expression, has_changed));
+    };
     *function = Arc::new(plain(function));
     Ok(Transformed::yes(expression))
+}
+
+/// Checks the arguments of a statistic; whether the call is one.
+fn require_finite(call: &mut Expr) -> bool {
+    let (name, arguments) = match call {
+        Expr::AggregateFunction(call) => (call.func.name(), &mut call.params.args),
+        Expr::WindowFunction(call) => (call.fun.name(), &mut call.params.args),
+        _ => return false,
+    };
+    let is_statistic =
+        ["var", "stddev", "corr", "covar", "regr"].iter().any(|it| name.starts_with(it));
+    for argument in arguments.iter_mut().filter(|_| is_statistic) {
+        *argument = Check::Finite.of([std::mem::take(argument)]);
+    }
+    is_statistic
+}
+
+pub(super) fn ensure_finite(values: &ArrayRef) -> Result<()> {
+    let mut floats = values.as_primitive_opt::<Float64Type>().into_iter().flatten().flatten();
+    match floats.all(f64::is_finite) {
+        true => Ok(()),
+        false => {
+            refuse("a variance, correlation or regression of NaN or infinity. Use nullif or WHERE")
+        }
+    }
 }
 
 /// An aggregate that uses only its plain accumulator.

@@ -15,7 +15,7 @@ use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, signs};
+use super::{UNMERGED, aggregates, signs};
 use crate::error::{fail, wrap};
 
 fn overflow(of: &DataType) -> DataFusionError {
@@ -61,10 +61,12 @@ pub(super) enum Check {
     Unmerged,
     /// Removes the sign of zero and NaN, also in a list.
     Unsigned,
+    /// Passes a value on, unless it is NaN or infinite.
+    Finite,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -81,6 +83,7 @@ impl Check {
         Self::Opaque,
         Self::Unmerged,
         Self::Unsigned,
+        Self::Finite,
     ];
 
     fn name(self) -> &'static str {
@@ -101,6 +104,7 @@ impl Check {
             Self::Opaque => "opaque",
             Self::Unmerged => UNMERGED,
             Self::Unsigned => "unsigned_zero",
+            Self::Finite => "checked_finite",
         }
     }
 
@@ -188,6 +192,10 @@ impl ScalarUDFImpl for Checked {
             (Check::Unknown, [list]) => unary(list, kernels::unknown),
             (Check::Fits, [value, like]) => {
                 kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
+                Ok(value.clone())
+            }
+            (Check::Finite, [value]) => {
+                aggregates::ensure_finite(&value.to_array(call.number_rows)?)?;
                 Ok(value.clone())
             }
             (Check::Bin, all @ [bins, ..]) => {

@@ -1,9 +1,9 @@
 //! A member's own word on how new its data folder is.
 //!
 //! An old copy of a folder may know none of today's members, and cannot believe them: a former member could
-//! then stop every node. So each greeting carries a receipt that only the sender's folder can make. Voters keep the
-//! newest one and send it back. Invariant: a receipt is given out only after the file `member` has its index, so
-//! only an older copy of that file ever sees a higher one.
+//! then stop every node. So each greeting carries a receipt that only the sender's folder can make. Voters keep
+//! the newest one and send it back. Invariant: a receipt is given out only after the file `member` has its
+//! index, so only an older copy of that file ever sees a higher one.
 
 use aspen_api::record;
 

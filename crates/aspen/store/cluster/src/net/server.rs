@@ -119,7 +119,8 @@ impl RaftService {
             }
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
-            // Other nodes have voters to ask. The receipt of a copy that has grown on its own must not end them.
+            // Other nodes have voters to ask. The receipt of a copy that has grown on its own must not end
+            // them.
             if let Some(own) = returned.filter(|_| members.voter_ids().eq([self.peers.local])) {
                 self.greeter.check_receipt(own);
             }

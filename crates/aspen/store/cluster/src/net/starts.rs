@@ -1,11 +1,11 @@
 //! Which process is a member: what its starts so far say of the next one.
 //!
-//! A data folder counts the starts of its node, and each process draws a number of its own. A process
-//! that is not the one known of a member succeeds it if it is a later start whose folder remembers the known one,
-//! and if the known one is gone: it had the same address, or has been silent for a while. Any other runs on a
-//! copy of the folder. A copy that was made since the last start is known by the entries that it lacks.
-//! Invariant: the entries that the accepted starts of one identity have only rise, and so do their counts, unless
-//! a process withdraws because another voter has refused it.
+//! A data folder counts the starts of its node, and each process draws a number of its own. A process that is
+//! not the one known of a member succeeds it if it is a later start whose folder remembers the known one, and
+//! if the known one is gone: it had the same address, or has been silent for a while. Any other runs on a copy
+//! of the folder. A copy that was made since the last start is known by the entries that it lacks. Invariant:
+//! the entries that the accepted starts of one identity have only rise, and so do their counts, unless a
+//! process withdraws because another voter has refused it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,8 @@ const _: () = assert!(ON_THE_WAY.as_millis() < GREETING_INTERVAL.as_millis());
 
 /// Starts that a folder remembers. Beyond them only the count tells a copy from a later start.
 pub(crate) const MAX_BOOTS: usize = 64;
-/// The `opening` of a start that was refused. Voters that have welcomed it must not hold it against the true folder.
+/// The `opening` of a start that was refused. Voters that have welcomed it must not hold it against the true
+/// folder.
 pub(super) const WITHDRAWN: u64 = 0;
 
 /// How long it is told that a process was refused.

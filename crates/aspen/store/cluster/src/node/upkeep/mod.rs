@@ -99,14 +99,16 @@ impl Upkeep {
         tasks.spawn(leftovers.remove());
     }
 
-    /// Lets the node stand for election once `patience` is over, the others have welcomed it, and its log lists it.
+    /// Lets the node stand for election once `patience` is over, the others have welcomed it, and its log lists
+    /// it.
     async fn stand_after(self: Arc<Self>, patience: Option<Duration>) {
         // Standing for election would break the same promise as voting for another.
         if let Some(patience) = patience {
             tokio::time::sleep(patience).await;
         }
         self.consensus.greeter.gate.opened().await;
-        // Consensus knows only numbers. In an old entry, the only voter may be an earlier node with this number.
+        // Consensus knows only numbers. In an old entry, the only voter may be an earlier node with this
+        // number.
         let own = self.consensus.config.addr.entity_id;
         // A voter whose removal is not committed may have to lead once more.
         let is_listed = |metrics: &RaftMetrics<Types>| {

@@ -182,7 +182,7 @@ class Numbers(Case):
             rows = f"FROM (VALUES (1, {first}::float), (2, 1), (3, 2), (4, NULL), (5, 3)) t(n, x) ORDER BY n OFFSET 2"
             self.assert_as_postgresql([(f"{of}(x) OVER (ORDER BY n ROWS 1 PRECEDING) {rows}",) for of in ["sum", "avg"]])
         self.assert_as_postgresql([("var_pop(x) OVER (ORDER BY x ROWS 1 PRECEDING) FROM (VALUES (-1e9), (1), (2)) t(x) ORDER BY x OFFSET 2",)])
-        self.assert_refused("NaN or infinity", [("var_pop('nan'::float)",), ("corr(1, 'inf'::float) OVER ()",)])
+        self.assert_refused("beyond 1e70", [("var_pop('nan'::float)",), ("corr(1, 'inf'::float) OVER ()",)])
 
     def test_the_extremes_of_groups_may_be_infinite(self):
         rows = "FROM (VALUES (1, 'inf'::float), (2, 1), (2, 'nan'), (2, 5), (3, '-inf')) t(n, x) GROUP BY n ORDER BY n"

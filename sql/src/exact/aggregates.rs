@@ -24,6 +24,9 @@ use super::Rewritten;
 use super::functions::Check;
 use crate::error::refuse;
 
+/// The fourth power of a larger value could overflow in a sum.
+const MAX_OF_STATISTICS: f64 = 1e70;
+
 /// The functions that may travel to the replica of a log.
 pub(super) fn extremes() -> [AggregateUDF; 2] {
     [plain(&min_udaf()), plain(&max_udaf())]
@@ -72,10 +75,10 @@ fn require_finite(call: &mut Expr) -> bool {
 
 pub(super) fn ensure_finite(values: &ArrayRef) -> Result<()> {
     let mut floats = values.as_primitive_opt::<Float64Type>().into_iter().flatten().flatten();
-    match floats.all(f64::is_finite) {
+    match floats.all(|float| float.abs() <= MAX_OF_STATISTICS) {
         true => Ok(()),
         false => {
-            refuse("a variance, correlation or regression of NaN or infinity. Use nullif or WHERE")
+            refuse("a variance, correlation or regression of NaN or of a value beyond 1e70. Use nullif or WHERE")
         }
     }
 }

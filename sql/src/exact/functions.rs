@@ -61,7 +61,7 @@ pub(super) enum Check {
     Unmerged,
     /// Removes the sign of zero and NaN, also in a list.
     Unsigned,
-    /// Passes a value on, unless it is NaN or infinite.
+    /// Passes a value on, unless it is NaN or too large for statistics.
     Finite,
 }
 

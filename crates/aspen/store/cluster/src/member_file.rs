@@ -53,6 +53,8 @@ record! {
         pub secret: Bytes [32],
         /// The random numbers of the node's last starts. That of the running process comes first.
         pub boots: Vec<u64> [MAX_BOOTS],
+        /// The last leader that the node has followed, until its log lists the node itself.
+        pub finder: Option<EntityId>,
     }
 }
 
@@ -72,6 +74,7 @@ impl MemberRecord {
             members_at: 0,
             secret: (0..4).flat_map(|_| random().to_le_bytes()).collect(),
             boots: Vec::new(),
+            finder: None,
         }
     }
 
@@ -198,6 +201,7 @@ mod tests {
             members_at: 11,
             secret: Bytes::from_static(&[12]),
             boots: vec![13],
+            finder: None,
         }
     }
 
@@ -206,7 +210,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d"
+            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

@@ -114,18 +114,26 @@ impl Member {
         members.iter().cloned().partition(|member| answering.contains(&node_id(member)))
     }
 
-    /// Refuses voters of which no majority answers. A member in maintenance may be stopped at any time.
+    /// Refuses voters of which no majority answers. A member in maintenance may be stopped at any time, and a
+    /// learner confirms no write before it has caught up.
     pub(super) async fn check_majority(&self, proposal: &Proposal) -> Result<(), ApiError> {
         let ((up, mut silent), all) =
             (self.sort_out(&proposal.voters).await, proposal.voters.len());
         let conditions = self.reconciler.conditions();
-        silent.extend(up.into_iter().filter(|it| conditions.is_in_maintenance(node_id(it))));
+        for member in up {
+            let is_new = !member.is_voter && self.node.is_leader();
+            if conditions.is_in_maintenance(node_id(&member))
+                || is_new && !self.node.has_caught_up(member.node_id).await
+            {
+                silent.push(member);
+            }
+        }
         if all == 0 || all - silent.len() > all / 2 {
             return Ok(());
         }
         Err(refusal(&format!(
-            "{} of {all} voters must answer for the cluster to write, and these are silent or in maintenance: \
-             {}. Bring them back first",
+            "{} of {all} voters must answer for the cluster to write, and these are silent, lagging or in \
+             maintenance: {}. Bring them back first",
             all / 2 + 1,
             self.names(&silent)
         )))

@@ -241,6 +241,21 @@ impl Greeter {
         Ok(RaftReply::Greeted { greeting, other })
     }
 
+    /// Notes the leader of a node that its log does not list yet. After a restart no member of that log may be
+    /// left to vouch for it.
+    pub(super) async fn note_finder(&self, finder: Option<EntityId>) {
+        if self.file.inspect(|record| record.finder == finder) {
+            return;
+        }
+        self.file.change(|record| record.finder = finder);
+        // A later write takes the removal along.
+        if finder.is_some()
+            && let Err(error) = self.save().await
+        {
+            tracing::warn!(%error, "the leader of this new node is not noted");
+        }
+    }
+
     /// Makes this node one of a cluster, durably.
     pub(crate) async fn join(&self, cluster: u64) -> io::Result<()> {
         self.file.change(|record| record.cluster = cluster);

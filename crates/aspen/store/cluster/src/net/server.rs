@@ -117,7 +117,7 @@ impl RaftService {
             if is_open && self.was_guarded(from) {
                 return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
             }
-            let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+            let members = self.members();
             let members = members.membership();
             // Other nodes have voters to ask. The receipt of a copy that has grown on its own must not end
             // them.
@@ -145,12 +145,19 @@ impl RaftService {
         );
         self.peers.hear_log_time(frame.log_time, has_entries);
         self.greeter.ensure_open(frame.sender, from)?;
+        if has_entries {
+            let has_arrived = self.trust.has_arrived(self.members().membership());
+            self.greeter.note_finder((!has_arrived).then_some(from)).await;
+        }
         self.answer(frame.request).await
     }
 
+    fn members(&self) -> Arc<StoredMembership> {
+        self.raft.server_metrics().borrow_watched().membership_config.clone()
+    }
+
     fn has_members(&self) -> bool {
-        let server = self.raft.server_metrics();
-        server.borrow_watched().membership_config.membership().nodes().next().is_some()
+        self.members().membership().nodes().next().is_some()
     }
 
     /// Whether a node has required tokens. Its folder notes that, so only an older copy starts without them.

@@ -11,7 +11,7 @@
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
 //! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
 //! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
-//! A restart forgets that leader, so an invited node also asks the members that its invitation has named.
+//! After a restart it asks its last leader, and the members that an invitation has named.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -40,7 +40,7 @@ pub(crate) struct Trust {
     questions: Mutex<Questions>,
     /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
     finder: Mutex<Option<(u64, EntityId)>>,
-    /// See [`crate::ClusterConfig::inviters`].
+    /// See [`crate::ClusterConfig::inviters`]; also the last leader before this start.
     inviters: Vec<PeerAddr>,
 }
 
@@ -67,7 +67,7 @@ impl Trust {
     }
 
     /// Whether the membership lists this node. An earlier member may have had its number.
-    fn has_arrived(&self, members: &Membership) -> bool {
+    pub(super) fn has_arrived(&self, members: &Membership) -> bool {
         members.get_node(&self.peers.local).is_some_and(|member| member.0.entity_id == self.own)
     }
 
@@ -124,7 +124,7 @@ impl Trust {
                 async move { (is_voter, answer.await) }
             })
             .collect();
-        let mut against = usize::from(voters.contains(&self.peers.local));
+        let mut against = usize::from(!is_new && voters.contains(&self.peers.local));
         let mut answers = stream::iter(calls).buffer_unordered(ASKED_AT_ONCE);
         while let Some((is_voter, answer)) = answers.next().await {
             match answer {

@@ -175,8 +175,9 @@ async fn a_new_node_with_the_founders_number_does_not_take_the_founders_place() 
     cluster.change_voters(&[MemberId(2)]).await;
     cluster.stop(1).await;
     let leader = cluster.nodes[&cluster.leader().await].clone();
-    let new = ClusterConfig { addr: addr(9), ..config(1, Arc::new(MemoryDisk::new())) };
-    let new = ClusterNode::start(new, cluster.mesh.end(9)).await.unwrap();
+    let disk = MemoryDisk::new();
+    let settings = || ClusterConfig { addr: addr(9), ..config(1, Arc::new(disk.clone())) };
+    let new = ClusterNode::start(settings(), cluster.mesh.end(9)).await.unwrap();
     cluster.mesh.attach(9, &new);
     let interrupt = async {
         while !new.is_initialized() {
@@ -188,6 +189,12 @@ async fn a_new_node_with_the_founders_number_does_not_take_the_founders_place() 
     settle().await;
     assert_eq!(new.cluster_state().nodes[0].addr, addr(1), "it has only the first entries");
     assert!(!new.is_leader());
+    // No member in its log can vouch for the leader, and with tokens the secret is not enough.
+    new.shutdown().await;
+    let authorizer = Arc::new(CheckTokens::new(Vec::new(), true));
+    let guarded = ClusterConfig { authorizer, ..settings() };
+    let new = ClusterNode::start(guarded, cluster.mesh.end(9)).await.unwrap();
+    cluster.mesh.attach(9, &new);
     cluster.mesh.heal();
     settle().await;
     assert_eq!(new.applied(), leader.applied());

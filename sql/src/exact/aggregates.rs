@@ -77,9 +77,9 @@ pub(super) fn ensure_finite(values: &ArrayRef) -> Result<()> {
     let mut floats = values.as_primitive_opt::<Float64Type>().into_iter().flatten().flatten();
     match floats.all(|float| float.abs() <= MAX_OF_STATISTICS) {
         true => Ok(()),
-        false => {
-            refuse("a variance, correlation or regression of NaN or of a value beyond 1e70. Use nullif or WHERE")
-        }
+        false => refuse(
+            "a variance, correlation or regression of NaN or of a value beyond 1e70. Use nullif or WHERE",
+        ),
     }
 }
 

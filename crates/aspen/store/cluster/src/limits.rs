@@ -22,6 +22,8 @@ pub const MAX_HELD_SCANS: usize = 1_024;
 pub const MAX_REMEMBERED_TOKENS: usize = 1_024;
 /// Senders in consensus that a node does not know and asks other members about.
 pub const MAX_SENDERS_IN_QUESTION: usize = 64;
+/// Voters that a new node remembers from its join.
+pub const MAX_WITNESSES: usize = 16;
 /// Clients that a node serves unless its settings say otherwise; about 100 bytes each beside their
 /// sessions.
 pub const DEFAULT_MAX_CLIENTS: usize = 200;

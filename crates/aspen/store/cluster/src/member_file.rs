@@ -15,8 +15,9 @@ use aspen_api::limits::MAX_CLUSTER_PEERS;
 use aspen_api::{MemberId, record};
 use bytes::Bytes;
 use net_disk::Disk;
-use net_types::{EntityId, lock, lock_for_disk};
+use net_types::{EntityId, PeerAddr, lock, lock_for_disk};
 
+use crate::limits::MAX_WITNESSES;
 use crate::net::{KnownStart, MAX_BOOTS};
 use crate::runtime::random;
 use crate::snapshot::ROWS_VERSION;
@@ -53,8 +54,9 @@ record! {
         pub secret: Bytes [32],
         /// The random numbers of the node's last starts. That of the running process comes first.
         pub boots: Vec<u64> [MAX_BOOTS],
-        /// The last leader that the node has followed, until its log lists the node itself.
-        pub finder: Option<EntityId>,
+        /// The voters at the node's join. They say who leads until its log lists the node itself, since the
+        /// members of earlier entries may all be gone.
+        pub witnesses: Vec<PeerAddr> [MAX_WITNESSES],
     }
 }
 
@@ -74,7 +76,7 @@ impl MemberRecord {
             members_at: 0,
             secret: (0..4).flat_map(|_| random().to_le_bytes()).collect(),
             boots: Vec::new(),
-            finder: None,
+            witnesses: Vec::new(),
         }
     }
 
@@ -201,7 +203,7 @@ mod tests {
             members_at: 11,
             secret: Bytes::from_static(&[12]),
             boots: vec![13],
-            finder: None,
+            witnesses: Vec::new(),
         }
     }
 

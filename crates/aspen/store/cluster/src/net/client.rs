@@ -132,9 +132,11 @@ impl RaftDialer {
         target: u64,
         peer: PeerAddr,
         is_return: bool,
+        witnesses: Vec<PeerAddr>,
     ) -> Option<Result<(), Refusal>> {
         let client = RaftClient { dialer: self.clone(), target, peer };
-        match client.call(RaftRequest::Join { is_return }, Class::Foreground, JOIN_DEADLINE).await {
+        let request = RaftRequest::Join { is_return, witnesses };
+        match client.call(request, Class::Foreground, JOIN_DEADLINE).await {
             Ok(RaftReply::Joined {}) => Some(Ok(())),
             Err(CallError::Refused(reason)) => Some(Err(reason)),
             Ok(_) | Err(_) => None,
@@ -148,7 +150,7 @@ impl RaftDialer {
         peer: PeerAddr,
         start: Start,
         (held, boots): (Held, Vec<u64>),
-        (receipt, returned): (Receipt, Option<Receipt>),
+        (receipt, returned): (Option<Receipt>, Option<Receipt>),
     ) -> impl Future<Output = Option<(Greeting, Option<Start>)>> + Send + use<> {
         let client = RaftClient { dialer: self.clone(), target, peer };
         let request =

@@ -14,12 +14,15 @@
 use aspen_api::codec::{DecodeError, Input, Wire, put_varint, within};
 use aspen_api::{Level, choice, numbers};
 use bytes::Bytes;
+use net_types::PeerAddr;
 use net_wire::limits::MAX_ENTRY_BYTES;
 
 use super::receipt::Receipt;
 use super::starts::{Greeting, Held, MAX_BOOTS, Start};
 use super::time_estimate::TimeReport;
-use crate::limits::{MAX_APPEND_ENTRIES, MAX_RAFT_MESSAGE_BYTES, SNAPSHOT_PART_BYTES};
+use crate::limits::{
+    MAX_APPEND_ENTRIES, MAX_RAFT_MESSAGE_BYTES, MAX_WITNESSES, SNAPSHOT_PART_BYTES,
+};
 use crate::snapshot::SnapshotId;
 use crate::types::MembershipRecord;
 use net_log::{EntryId, LogEntry, StoredVote};
@@ -111,8 +114,9 @@ choice! {
             boots: Vec<u64> [MAX_BOOTS],
             /// Whether it requires no tokens.
             is_open: bool,
-            /// Its newest receipt.
-            receipt: Receipt,
+            /// Its newest receipt. Without one the greeting is not binding: it only asks what the answer
+            /// would be.
+            receipt: Option<Receipt>,
             /// The newest receipt that it has of the receiver.
             returned: Option<Receipt>,
         } = 8,
@@ -120,6 +124,8 @@ choice! {
         Join {
             /// Whether the receiver has been a member before, and so must belong to the cluster already.
             is_return: bool,
+            /// The present voters.
+            witnesses: Vec<PeerAddr> [MAX_WITNESSES],
         } = 9,
     }
 
@@ -323,7 +329,7 @@ pub fn decode_anything(bytes: Bytes) {
 mod tests {
     use super::*;
     use net_log::RecordKind;
-    use net_types::{EntityId, PeerAddr};
+    use net_types::EntityId;
     use proptest::prelude::*;
 
     const LOG_TIME: TimeReport = TimeReport { term: 4, log_ms: 2 };
@@ -389,17 +395,20 @@ mod tests {
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 0203 01 0405",
+                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 01 0203 01 0405",
                 RaftRequest::Greet {
                     start: start(),
                     held: Held { next: 300, settled: 7 },
                     boots: vec![9],
                     is_open: true,
-                    receipt: Receipt { members_at: 2, tag: 3 },
+                    receipt: Some(Receipt { members_at: 2, tag: 3 }),
                     returned: Some(Receipt { members_at: 4, tag: 5 }),
                 },
             ),
-            ("0107e80705040209 01", RaftRequest::Join { is_return: true }),
+            (
+                "0107e80705040209 01 01 # 01 047f00000101 00 00",
+                RaftRequest::Join { is_return: true, witnesses: vec![start().addr] },
+            ),
         ]
     }
 

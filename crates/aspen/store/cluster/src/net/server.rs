@@ -22,7 +22,7 @@ use super::message::{
     RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal, are_consecutive,
 };
 use super::peers::Peers;
-use super::standing::SenderVerdict;
+use super::standing::{SenderVerdict, is_listed};
 use super::starts::Greeting;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
@@ -115,7 +115,10 @@ impl RaftService {
         if let RaftRequest::Greet { start, held, boots, is_open, receipt, returned } = frame.request
         {
             if is_open && self.was_guarded(from) {
-                return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
+                return Ok(RaftReply::Greeted {
+                    greeting: Greeting::Unguarded,
+                    other: Some(start),
+                });
             }
             let members = self.members();
             let members = members.membership();
@@ -145,10 +148,6 @@ impl RaftService {
         );
         self.peers.hear_log_time(frame.log_time, has_entries);
         self.greeter.ensure_open(frame.sender, from)?;
-        if has_entries {
-            let has_arrived = self.trust.has_arrived(self.members().membership());
-            self.greeter.note_finder((!has_arrived).then_some(from)).await;
-        }
         self.answer(frame.request).await
     }
 
@@ -187,15 +186,20 @@ impl RaftService {
     /// Refuses messages of other clusters. A new node is asked to join before it is added, so any other
     /// message shows that it is a member which has lost its data. Its vote could undo acknowledged writes.
     async fn ensure_this_cluster(&self, frame: &RaftRequestFrame) -> Result<(), Refusal> {
-        if self.peers.cluster() == frame.cluster {
-            return Ok(());
-        }
-        match frame.request {
-            _ if self.has_members() => Err(Refusal::OtherCluster),
-            RaftRequest::Join { is_return: true } => Err(Refusal::LostData),
-            RaftRequest::Join { is_return: false } => {
-                self.greeter.join(frame.cluster).await.map_err(|_| Refusal::Storage)
+        let is_ours = self.peers.cluster() == frame.cluster;
+        match &frame.request {
+            // Also a second time, since the voters may have changed after a join that failed.
+            RaftRequest::Join { is_return, witnesses }
+                if (is_ours || !is_return) && !self.has_members() =>
+            {
+                self.greeter
+                    .join(frame.cluster, witnesses.clone())
+                    .await
+                    .map_err(|_| Refusal::Storage)
             }
+            _ if is_ours => Ok(()),
+            _ if self.has_members() => Err(Refusal::OtherCluster),
+            RaftRequest::Join { .. } => Err(Refusal::LostData),
             _ if self.peers.cluster() != 0 => Err(Refusal::OtherCluster),
             _ => {
                 self.greeter.refuse_empty_folder();
@@ -214,11 +218,18 @@ impl RaftService {
         let (standing, members) = {
             let metrics = server.borrow_watched();
             let members = &metrics.membership_config;
+            if !is_listed(members.membership(), frame.sender, from)
+                && self.greeter.is_objector(frame.sender, from)
+            {
+                return false;
+            }
             let standing = self.trust.standing(members, frame.sender, from);
             (standing, (standing == SenderVerdict::Unknown).then(|| members.clone()))
         };
         match members {
-            Some(members) => self.trust.ask_members(&members, frame.sender, from).await,
+            Some(members) => {
+                self.trust.ask_members(&members, self.greeter.witnesses(), frame.sender, from).await
+            }
             None => standing == SenderVerdict::Member,
         }
     }

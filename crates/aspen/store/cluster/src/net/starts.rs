@@ -77,6 +77,8 @@ numbers! {
         Outdated = 3,
         /// The member runs as another process.
         Copied = 4,
+        /// The member has required tokens, and this process does not.
+        Unguarded = 5,
     }
 }
 
@@ -137,21 +139,41 @@ impl Starts {
         Self(known.collect())
     }
 
-    /// Judges a greeting of `node`, which has `held` by now, and whose folder remembers the starts `boots`.
+    /// Judges a greeting of `node`. It `has` that part of the log by now, and its folder remembers those starts.
     pub(crate) fn greet(
+        &mut self,
+        node: u64,
+        start: &Start,
+        has: (Held, &[u64]),
+        now: Instant,
+    ) -> GreetingReply {
+        self.judge(node, start, has, now).unwrap_or_else(|| self.accept(node, start, has.0, now))
+    }
+
+    /// As [`Starts::greet`], but a process that is welcome does not become the known one.
+    pub(crate) fn pre_greet(
+        &mut self,
+        node: u64,
+        start: &Start,
+        has: (Held, &[u64]),
+        now: Instant,
+    ) -> GreetingReply {
+        let welcome = GreetingReply { greeting: Greeting::Welcome, other: None, is_news: false };
+        self.judge(node, start, has, now).unwrap_or(welcome)
+    }
+
+    /// `None` if the process may become the known one.
+    fn judge(
         &mut self,
         node: u64,
         start: &Start,
         (held, boots): (Held, &[u64]),
         now: Instant,
-    ) -> GreetingReply {
+    ) -> Option<GreetingReply> {
         let is_same_node = |known: &&mut Known| known.start.addr.entity_id == start.addr.entity_id;
-        let Some(known) = self.0.get_mut(&node).filter(is_same_node) else {
-            return self.accept(node, start, held.settled, now);
-        };
-        let settled = known.settled.max(held.settled);
+        let known = self.0.get_mut(&node).filter(is_same_node)?;
         if known.start.boot == start.boot {
-            (known.heard_at, known.settled) = (now, settled);
+            (known.heard_at, known.settled) = (now, known.settled.max(held.settled));
             if start.opening == WITHDRAWN {
                 (known.start.opening, known.is_durable) = (WITHDRAWN, false);
             }
@@ -165,7 +187,7 @@ impl Starts {
             }
             let told = known.rival.as_ref().filter(|rival| rival.is_told(now));
             let other = told.map(|rival| rival.start.clone());
-            return GreetingReply { greeting: Greeting::Welcome, other, is_news };
+            return Some(GreetingReply { greeting: Greeting::Welcome, other, is_news });
         }
         let rival = match known.rival.take().filter(|rival| rival.start.boot == start.boot) {
             Some(rival) => Rival { last: now, ..rival },
@@ -176,9 +198,7 @@ impl Starts {
         let is_later = start.follows(&known.start, boots) && held.next >= known.settled;
         let greeting = match is_later {
             true if lives => Greeting::Copied,
-            true if is_silent || start.addr == known.start.addr => {
-                return self.accept(node, start, settled, now);
-            }
+            true if is_silent || start.addr == known.start.addr => return None,
             true => Greeting::Wait,
             false if is_silent || start.addr == known.start.addr => Greeting::Outdated,
             false => Greeting::Copied,
@@ -186,11 +206,13 @@ impl Starts {
         let refused = (greeting != Greeting::Wait).then_some(greeting);
         let is_news = refused.is_some() && rival.refused.is_none();
         known.rival = Some(Rival { refused, ..rival });
-        GreetingReply { greeting, other: Some(known.start.clone()), is_news }
+        Some(GreetingReply { greeting, other: Some(known.start.clone()), is_news })
     }
 
-    fn accept(&mut self, node: u64, start: &Start, settled: u64, now: Instant) -> GreetingReply {
-        let (start, receipt) = (start.clone(), self.receipt(node, start.addr.entity_id));
+    fn accept(&mut self, node: u64, start: &Start, held: Held, now: Instant) -> GreetingReply {
+        let before = self.0.get(&node).filter(|it| it.start.addr.entity_id == start.addr.entity_id);
+        let settled = before.map_or(0, |it| it.settled).max(held.settled);
+        let (start, receipt) = (start.clone(), before.and_then(|it| it.receipt));
         let known =
             Known { start, settled, receipt, is_durable: false, heard_at: now, rival: None };
         self.0.insert(node, known);
@@ -263,7 +285,7 @@ impl Rival {
 pub(crate) fn refusal(node: u64, greeting: Greeting, refused: &Start, known: &Start) -> String {
     let (there, here) = (known.place(), refused.place());
     match greeting {
-        Greeting::Outdated => format!(
+        Greeting::Outdated | Greeting::Unguarded => format!(
             "node {node} came back at {here} with an older data folder than it had at {there}, and is \
              refused"
         ),

@@ -11,7 +11,7 @@
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
 //! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
 //! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
-//! After a restart it asks its last leader, and the members that an invitation has named.
+//! Until then it also asks the voters that were named at its join, and the members that an invitation has named.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -40,7 +40,7 @@ pub(crate) struct Trust {
     questions: Mutex<Questions>,
     /// The leader that found this node when it belonged to no cluster, until the membership lists this node.
     finder: Mutex<Option<(u64, EntityId)>>,
-    /// See [`crate::ClusterConfig::inviters`]; also the last leader before this start.
+    /// See [`crate::ClusterConfig::inviters`].
     inviters: Vec<PeerAddr>,
 }
 
@@ -67,7 +67,7 @@ impl Trust {
     }
 
     /// Whether the membership lists this node. An earlier member may have had its number.
-    pub(super) fn has_arrived(&self, members: &Membership) -> bool {
+    fn has_arrived(&self, members: &Membership) -> bool {
         members.get_node(&self.peers.local).is_some_and(|member| member.0.entity_id == self.own)
     }
 
@@ -91,22 +91,30 @@ impl Trust {
         }
     }
 
-    /// Asks the members that this node knows about a sender that it does not know.
+    /// Asks the members that this node knows about a sender that it does not know. A new node also asks the
+    /// `witnesses` of its join.
     pub(crate) async fn ask_members(
         &self,
         stored: &StoredMembership,
+        witnesses: Vec<PeerAddr>,
         sender: u64,
         from: EntityId,
     ) -> bool {
         let _asking = Asking { trust: self, from };
-        let is_member = self.is_known(stored.membership(), sender, from).await;
+        let is_member = self.is_known(stored.membership(), witnesses, sender, from).await;
         let now = self.peers.clock.now();
         lock(&self.questions).answer(stored, sender, from, is_member, now);
         tracing::info!(sender, entity_id = %from, is_member, "asked who an unknown sender is");
         is_member
     }
 
-    async fn is_known(&self, members: &Membership, sender: u64, from: EntityId) -> bool {
+    async fn is_known(
+        &self,
+        members: &Membership,
+        witnesses: Vec<PeerAddr>,
+        sender: u64,
+        from: EntityId,
+    ) -> bool {
         let voters: BTreeSet<u64> = members.voter_ids().collect();
         let others = members.nodes().filter(|(id, _)| **id != self.peers.local);
         let others = others.map(|(id, member)| (voters.contains(id), member.0.clone()));
@@ -115,10 +123,10 @@ impl Trust {
             (false, PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() })
         });
         let is_new = !self.has_arrived(members);
-        let inviters = self.inviters.iter().filter(|_| is_new).map(|addr| (false, addr.clone()));
+        let named = witnesses.iter().chain(&self.inviters).filter(|_| is_new);
         let calls: Vec<_> = others
             .chain(finder)
-            .chain(inviters)
+            .chain(named.map(|addr| (false, addr.clone())))
             .map(|(is_voter, witness)| {
                 let answer = self.knows(&witness, sender, from);
                 async move { (is_voter, answer.await) }
@@ -225,7 +233,7 @@ mod tests {
         match trust.standing(members, sender, from) {
             SenderVerdict::Member => true,
             SenderVerdict::Refused => false,
-            SenderVerdict::Unknown => trust.ask_members(members, sender, from).await,
+            SenderVerdict::Unknown => trust.ask_members(members, Vec::new(), sender, from).await,
         }
     }
 

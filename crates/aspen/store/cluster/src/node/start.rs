@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use net_disk::Reserve;
-use net_types::{PeerAddr, UnixMillis};
+use net_types::UnixMillis;
 use openraft::{Config, Raft, SnapshotPolicy};
 
 use super::config::ClusterConfig;
@@ -130,8 +130,6 @@ async fn build(
     let has_members = store.progress().membership.nodes().next().is_some();
     let resumes_join =
         !has_members && log.vote().is_none() && file.inspect(|record| record.cluster != 0);
-    let finder = file.inspect(|record| record.finder);
-    let finder = finder.map(|entity_id| PeerAddr { entity_id, addrs: vec![], relays: vec![] });
     let needs_welcome = patience.is_some() || resumes_join;
     let greeter = Greeter::new(start, state.clone(), dialer.clone(), file, blocking, needs_welcome);
     let greeter = Arc::new(greeter);
@@ -142,7 +140,7 @@ async fn build(
         raft: raft.clone(),
         peers: peers.clone(),
         trust: Trust::new(peers.clone(), config.addr.entity_id, config.authorizer.trusts_mesh())
-            .invited_by(config.inviters.iter().cloned().chain(finder).collect()),
+            .invited_by(config.inviters.clone()),
         state,
         receiver: Arc::new(tokio::sync::Mutex::new(Receiver::new(snapshots))),
         top_level: config.top_level,

@@ -32,13 +32,23 @@ async fn grown() -> (TestCluster, MemoryDisk) {
     (cluster, old)
 }
 
-/// Node 1 with the need for tokens. It believes no stranger.
-async fn start_guarded(cluster: &TestCluster, disk: &MemoryDisk) -> ClusterNode {
+/// A node with the need for tokens. It believes no stranger.
+async fn start_guarded(cluster: &TestCluster, n: u64, disk: &MemoryDisk) -> ClusterNode {
     let authorizer = Arc::new(CheckTokens::new(Vec::new(), true));
-    let guarded = ClusterConfig { authorizer, ..config(1, Arc::new(disk.clone())) };
-    let node = ClusterNode::start(guarded, cluster.mesh.end(1)).await.unwrap();
-    cluster.mesh.attach(1, &node);
+    let guarded = ClusterConfig { authorizer, ..config(n, Arc::new(disk.clone())) };
+    let node = ClusterNode::start(guarded, cluster.mesh.end(n)).await.unwrap();
+    cluster.mesh.attach(n, &node);
     node
+}
+
+async fn expect_no_refusal(node: &ClusterNode) {
+    let refused = tokio::time::timeout(Duration::from_secs(30), node.refused()).await;
+    assert!(refused.is_err(), "{refused:?}");
+}
+
+fn expect_reason(node: &ClusterNode, text: &str) {
+    let reasons = node.health().reasons;
+    assert!(reasons.iter().any(|it| it.text.contains(text)), "{reasons:?}");
 }
 
 async fn expect_refusal(node: &ClusterNode) {
@@ -60,7 +70,7 @@ async fn a_founders_copy_is_refused_by_its_receipt_whatever_it_has_done_alone() 
     alone.add_learner(MemberId(4), addr(4)).await.unwrap();
     settle().await;
     cluster.stop(1).await;
-    let alone = start_guarded(&cluster, &old).await;
+    let alone = start_guarded(&cluster, 1, &old).await;
     cluster.start(3).await;
     expect_refusal(&alone).await;
 }
@@ -74,10 +84,9 @@ async fn a_founders_copy_reports_a_member_that_has_no_receipt() {
     settle().await;
     cluster.stop(2).await;
     cluster.stop(3).await;
-    let alone = start_guarded(&cluster, &old).await;
+    let alone = start_guarded(&cluster, 1, &old).await;
     settle().await;
-    let reasons = alone.health().reasons;
-    assert!(reasons.iter().any(|it| it.text.contains("node 4 calls as a member")), "{reasons:?}");
+    expect_reason(&alone, "node 4 calls as a member");
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,7 +104,7 @@ async fn a_former_member_that_has_missed_its_removal_harms_no_health() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
+async fn a_voters_copy_reports_a_later_voter_and_is_refused_by_one_that_it_knows() {
     let mut cluster = TestCluster::unformed(4).await;
     let first = cluster.nodes[&1].clone();
     first.init().await.unwrap();
@@ -112,7 +121,11 @@ async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
         cluster.stop(n).await;
     }
     cluster.disks.insert(2, old);
-    expect_refusal(cluster.start(2).await).await;
+    let second = cluster.start(2).await.clone();
+    settle().await;
+    expect_reason(&second, "node 3 is unknown here");
+    cluster.start(1).await;
+    expect_refusal(&second).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,8 +150,30 @@ async fn restarts_make_no_copy_newer_and_its_refusal_leaves_room_for_the_true_fo
     expect_refusal(cluster.start(3).await).await;
     cluster.stop(3).await;
     cluster.disks.insert(3, newest);
-    let third = cluster.start(3).await;
-    assert!(tokio::time::timeout(Duration::from_secs(30), third.refused()).await.is_err());
+    expect_no_refusal(cluster.start(3).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_without_a_majority_leaves_no_trace() {
+    let mut cluster = TestCluster::formed(5).await;
+    settle().await;
+    cluster.stop(3).await;
+    let old = copy(&cluster.disks[&3]);
+    // Node 2 misses the next start.
+    cluster.stop(2).await;
+    cluster.start(3).await;
+    settle().await;
+    for n in [1, 3, 4, 5] {
+        cluster.stop(n).await;
+    }
+    let newest = cluster.disks.insert(3, old).unwrap();
+    cluster.start(2).await;
+    expect_no_refusal(cluster.start(3).await).await;
+    cluster.stop(3).await;
+    cluster.disks.insert(3, newest);
+    cluster.start(1).await;
+    expect_no_refusal(cluster.start(3).await).await;
+    put(&cluster.nodes[&cluster.leader().await], "k", "v").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,9 +192,47 @@ async fn the_voters_of_a_copy_do_not_end_the_true_folder() {
     settle().await;
     cluster.stop(1).await;
     cluster.disks.insert(1, newest);
+    let first = cluster.start(1).await.clone();
+    expect_no_refusal(&first).await;
+    expect_reason(&first, "node 4 is unknown here");
     cluster.start(2).await;
-    let first = cluster.start(1).await;
-    assert!(tokio::time::timeout(Duration::from_secs(30), first.refused()).await.is_err());
+    expect_no_refusal(&first).await;
+    put(&cluster.nodes[&cluster.leader().await], "k", "v").await.unwrap();
+    // No majority is left to deny node 4, and its log is the longer one.
+    cluster.stop(2).await;
+    expect_no_refusal(&first).await;
+    assert!(!cluster.nodes[&4].is_leader());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_with_tokens_follows_the_next_leader_before_it_has_caught_up() {
+    let mut cluster = TestCluster::unformed(3).await;
+    let first = cluster.nodes[&1].clone();
+    first.init().await.unwrap();
+    // Several messages long, and the founder is the only member in all of them.
+    for n in 0..8 {
+        put(&first, &format!("k{n}"), &"v".repeat(16 << 10)).await.unwrap();
+    }
+    for n in [2, 3] {
+        first.add_learner(MemberId(n), addr(n)).await.unwrap();
+    }
+    first.change_membership(&[1, 2, 3].map(MemberId)).await.unwrap();
+    let (disk, mesh) = (MemoryDisk::new(), cluster.mesh.clone());
+    let new = ClusterNode::start(config(4, Arc::new(disk.clone())), mesh.end(4)).await.unwrap();
+    mesh.attach(4, &new);
+    let interrupt = async {
+        while !new.is_initialized() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        mesh.cut(1, 4);
+    };
+    tokio::join!(first.add_learner(MemberId(4), addr(4)), interrupt).0.unwrap();
+    assert_eq!(new.cluster_state().nodes.len(), 1, "it has only the first entries");
+    new.shutdown().await;
+    cluster.stop(1).await;
+    let new = start_guarded(&cluster, 4, &disk).await;
+    settle().await;
+    assert_eq!(new.applied(), cluster.nodes[&cluster.leader().await].applied());
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use super::membership::{
 };
 use super::{ANSWER_TIMEOUT, Changed, Members, left_key};
 use crate::condition::ensure;
+use crate::limits::MAX_WITNESSES;
 use crate::net::Refusal;
 use crate::rows::{GUARDED_MEMBERS, KeyOwner, TOKEN_KEYS, TOKENS_REQUIRED};
 use crate::types::{Member, Membership};
@@ -103,7 +104,12 @@ impl Members {
     async fn ask_to_join(&self, id: MemberId, addr: &PeerAddr) -> Result<(), ApiError> {
         let left = Store(self.replica.clone()).get(left_key(id.0)).await?.item;
         let is_return = left.is_some_and(|it| it.value == addr.entity_id.to_string());
-        let answer = self.consensus.greeter.dialer.ask_to_join(id.0, addr.clone(), is_return).await;
+        let witnesses = self.consensus.members(|members| {
+            let voters = members.voter_ids().filter_map(|voter| members.get_node(&voter));
+            voters.take(MAX_WITNESSES).map(|voter| voter.0.clone()).collect()
+        });
+        let dialer = &self.consensus.greeter.dialer;
+        let answer = dialer.ask_to_join(id.0, addr.clone(), is_return, witnesses).await;
         answer.ok_or_else(|| silent(id))?.map_err(|reason| {
             let why = match reason {
                 Refusal::LostData => "has the key of a former member, but not its data",

@@ -84,7 +84,7 @@ impl Members {
         let _gate = self.level_gate.write().await;
         in_time(async {
             if !self.consensus.is_initialized() {
-                let joined = self.consensus.greeter.join(new_cluster()).await;
+                let joined = self.consensus.greeter.join(new_cluster(), Vec::new()).await;
                 joined.map_err(|error| unavailable(&format!("the data folder: {error}")))?;
             }
             match self.consensus.raft.initialize(BTreeMap::from([own])).await {

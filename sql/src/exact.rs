@@ -12,6 +12,7 @@ mod kernels;
 mod lists;
 mod mixed;
 mod quotients;
+mod reals;
 mod signs;
 mod sums;
 mod times;
@@ -55,7 +56,8 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     let all = |expression, inputs: &DFSchema| {
-        floats::prepare(expression, inputs)?
+        reals::prepare(expression, inputs)?
+            .transform_data(|it| floats::prepare(it, inputs))?
             .transform_data(|it| mixed::prepare(it, inputs))?
             .transform_data(|it| casts::prepare(it, inputs))?
             .transform_data(|it| lists::prepare(it, inputs))?

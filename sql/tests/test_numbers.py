@@ -165,6 +165,21 @@ class Numbers(Case):
         halves = "WITH RECURSIVE r(x) AS (SELECT 1 UNION SELECT 1::float UNION ALL SELECT x / 2 FROM r WHERE x > 0.6) SELECT * FROM r"
         self.assert_refused("first rows", [(f"* FROM ({halves}) t",)])
 
+    def test_a_real_wins_among_alternatives_and_is_widened_by_an_operator(self):
+        reals = "(VALUES (1, 0.1::real), (2, 16777216::real)) v(k, r)"
+        others = ["0.1", "0.1::numeric", "0.1::float8", "16777217"]
+        values = [
+            "coalesce(r, #)", "greatest(r, #)", "nullif(r, #)", "CASE k WHEN 1 THEN r ELSE # END", "array[r, #]", "r = #", "r + #", "sqrt(r) + #",
+            "r BETWEEN # AND #", "r IN (#)", "r IN (#, 7)", "r IN (#, k)", "CASE r WHEN # THEN 1 END",
+        ]
+        queries = [f"{value} FROM {reals} ORDER BY k" for value in values] + ["DISTINCT * FROM (VALUES (0.1::real), (#)) v ORDER BY 1"]
+        queries += [f"k FROM {reals} WHERE r IN (SELECT #)"]
+        queries += [f"r FROM {reals} {operation} SELECT # ORDER BY 1" for operation in ["UNION", "INTERSECT", "EXCEPT"]]
+        with postgres() as peer, self.it.connect() as own:
+            for query in (f"SELECT {query}".replace("#", it) for query in queries for it in others):
+                with self.subTest(query):
+                    self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
+
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
 

@@ -98,7 +98,7 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
                 *value = Check::Plain.of([value.clone()]);
             }
         }
-        DataType::Float64 if matches!(from, DataType::Decimal128(digits, _) | DataType::Decimal256(digits, _) if digits > FLOAT_DIGITS) =>
+        DataType::Float32 | DataType::Float64 if matches!(from, DataType::Decimal128(digits, _) | DataType::Decimal256(digits, _) if digits > FLOAT_DIGITS) =>
         {
             *value = Check::Plain.of([value.clone()]);
         }

@@ -11,7 +11,7 @@ use super::Rewritten;
 use crate::numeric;
 
 /// The operands that get a common type.
-fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
+pub(super) fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
     match expression {
         Expr::BinaryExpr(both) => vec![&mut both.left, &mut both.right],
         Expr::Negative(value) => vec![value],

@@ -16,11 +16,16 @@ use datafusion::logical_expr::{
 
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 
-use super::Rewritten;
+use super::{Rewritten, reals};
 
-fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
+/// Whether PostgreSQL would have a numeric or an integer here.
+pub(super) fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
     let is_exact = |it: &ScalarValue| it.is_null() || it.data_type().is_integer();
     match (value, input) {
+        // No `real` holds it, and it was written with an exponent.
+        (Expr::Literal(ScalarValue::Float64(Some(float)), _), _) => {
+            *float == 0.0 || (*float as f32).is_normal()
+        }
         (Expr::Literal(..), _) => true,
         (Expr::Alias(alias), _) => is_literal(&alias.expr, input),
         // The planner casts the 1 in `VALUES (1), (0.5)`.
@@ -113,10 +118,12 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
     match &mut node {
         LogicalPlan::Values(step) => {
             for at in columns {
-                unify(
-                    step.values.iter_mut().map(|row| &mut row[at]).collect(),
-                    &DFSchema::empty(),
-                )?;
+                for rule in [reals::narrow, unify] {
+                    rule(
+                        step.values.iter_mut().map(|row| &mut row[at]).collect(),
+                        &DFSchema::empty(),
+                    )?;
+                }
             }
         }
         LogicalPlan::Union(step) => {
@@ -149,7 +156,14 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
 /// The common type of a column of a set operation, where DataFusion would choose another.
 fn exception(inputs: &[Arc<LogicalPlan>], at: usize) -> Option<DataType> {
     let types = || inputs.iter().map(|input| type_at(input, at));
-    if types().any(DataType::is_decimal) && inputs.iter().any(|input| has_floats(input, at)) {
+    let floats = || inputs.iter().filter(|it| has_floats(it, at)).map(|it| type_at(it, at));
+    if floats().next().is_some()
+        && floats().all(|of| *of == DataType::Float32)
+        && types().all(|of| of.is_numeric() || of.is_null())
+    {
+        return Some(DataType::Float32);
+    }
+    if types().any(DataType::is_decimal) && floats().next().is_some() {
         return Some(DataType::Float64);
     }
     // It would turn numbers into texts to unite them with '10'.

@@ -37,7 +37,8 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
     match *of {
         Type::BOOL => Some(ast::DataType::Boolean),
         Type::INT2 | Type::INT4 | Type::INT8 => Some(ast::DataType::BigInt(None)),
-        Type::FLOAT4 | Type::FLOAT8 => Some(ast::DataType::DoublePrecision),
+        Type::FLOAT4 => Some(ast::DataType::Real),
+        Type::FLOAT8 => Some(ast::DataType::DoublePrecision),
         Type::TEXT | Type::VARCHAR => Some(ast::DataType::Text),
         Type::BYTEA => Some(ast::DataType::Bytea),
         Type::DATE => Some(ast::DataType::Date),

@@ -167,13 +167,14 @@ class Numbers(Case):
 
     def test_a_real_wins_among_alternatives_and_is_widened_by_an_operator(self):
         reals = "(VALUES (1, 0.1::real), (2, 16777216::real)) v(k, r)"
-        others = ["0.1", "0.1::numeric", "0.1::float8", "16777217"]
+        others = ["0.1", "0.1::numeric", "0.1::float8", "16777217", "(2 * 0.05)", "0.1::numeric(5, 2)"]
         values = [
             "coalesce(r, #)", "greatest(r, #)", "nullif(r, #)", "CASE k WHEN 1 THEN r ELSE # END", "array[r, #]", "r = #", "r + #", "sqrt(r) + #",
             "r BETWEEN # AND #", "r IN (#)", "r IN (#, 7)", "r IN (#, k)", "CASE r WHEN # THEN 1 END",
+            "r BETWEEN '0.1' AND # * 9", "r IN ('0.1', k, k + #)", "CASE r WHEN '0.1' THEN 1 WHEN # THEN 2 END",
         ]
         queries = [f"{value} FROM {reals} ORDER BY k" for value in values] + ["DISTINCT * FROM (VALUES (0.1::real), (#)) v ORDER BY 1"]
-        queries += [f"k FROM {reals} WHERE r IN (SELECT #)"]
+        queries += [f"k FROM {reals} WHERE r IN (SELECT #)", "0.1 EXCEPT SELECT 0.2 EXCEPT SELECT 0.1::real UNION SELECT #"]
         queries += [f"r FROM {reals} {operation} SELECT # ORDER BY 1" for operation in ["UNION", "INTERSECT", "EXCEPT"]]
         with postgres() as peer, self.it.connect() as own:
             for query in (f"SELECT {query}".replace("#", it) for query in queries for it in others):

@@ -34,7 +34,7 @@ pub(super) fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
 }
 
 /// The values that a result is computed from, or chosen from.
-fn leaves<'e>(value: &'e mut Expr, found: &mut Vec<&'e mut Expr>) {
+pub(super) fn leaves<'e>(value: &'e mut Expr, found: &mut Vec<&'e mut Expr>) {
     let is_test = match &*value {
         Expr::BinaryExpr(both) => !both.op.is_numerical_operators(),
         other => matches!(other, Expr::Between(_) | Expr::InList(_)),

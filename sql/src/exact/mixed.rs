@@ -11,7 +11,7 @@ use datafusion::common::{DFSchema, NullEquality, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_schema::cast_subquery;
 use datafusion::logical_expr::{
-    Case, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, cast,
+    Case, Distinct, Expr, ExprSchemable, Join, LogicalPlan, Projection, cast,
 };
 
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
@@ -19,7 +19,7 @@ use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 use super::{Rewritten, reals};
 
 /// Whether PostgreSQL would have a numeric or an integer here.
-pub(super) fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
+fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
     let is_exact = |it: &ScalarValue| it.is_null() || it.data_type().is_integer();
     match (value, input) {
         // No `real` holds it, and it was written with an exponent.
@@ -43,6 +43,7 @@ fn has_literals(plan: &LogicalPlan, at: usize) -> bool {
         LogicalPlan::Values(step) => step.values.iter().all(|row| is_literal(&row[at], None)),
         LogicalPlan::Projection(step) => is_literal(&step.expr[at], Some(&step.input)),
         LogicalPlan::Union(_)
+        | LogicalPlan::Join(Join { null_equality: NullEquality::NullEqualsNull, .. })
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Distinct(Distinct::All(_))
         | LogicalPlan::Filter(_)
@@ -60,7 +61,11 @@ fn has_floats(plan: &LogicalPlan, at: usize) -> bool {
     type_at(plan, at).is_floating() && !has_literals(plan, at)
 }
 
-fn is_float(value: &Expr, inputs: &DFSchema, input: Option<&LogicalPlan>) -> Result<bool> {
+pub(super) fn is_float(
+    value: &Expr,
+    inputs: &DFSchema,
+    input: Option<&LogicalPlan>,
+) -> Result<bool> {
     Ok(value.get_type(inputs)?.is_floating() && !is_literal(value, input))
 }
 

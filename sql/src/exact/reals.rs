@@ -9,11 +9,12 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::functions::math;
+use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, cast};
 
 use super::Rewritten;
-use super::floats::operands;
-use super::mixed::is_literal;
+use super::floats::{leaves, operands};
+use super::mixed::is_float;
 
 /// Runs before the rules that make a `float8` of a numeric.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
@@ -21,16 +22,11 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     let has_changed = match &mut expression {
         // The types of conditions are known, and a long chain of them would be typed again and again.
         Expr::BinaryExpr(both) if both.op.is_logic_operator() => false,
-        Expr::BinaryExpr(_) | Expr::Between(_) => widen(operands(&mut expression), inputs)?,
-        Expr::InList(test) => {
-            // Two or more constants become one array, whose type the tested value helps to choose.
-            let mut value = (*test.expr).clone();
-            let mut values: Vec<_> =
-                test.list.iter_mut().filter(|it| !it.any_column_refs()).collect();
-            values.push(&mut value);
-            let has_narrowed = values.len() > 2 && narrow(values, inputs)?;
-            widen(operands(&mut expression), inputs)? || has_narrowed
+        Expr::BinaryExpr(_) => widen(operands(&mut expression), inputs)?,
+        Expr::Between(test) => {
+            compare(&mut test.expr, vec![&mut test.low, &mut test.high], inputs)?
         }
+        Expr::InList(test) => prepare_list(test, inputs)?,
         Expr::InSubquery(test) => {
             let of = test.subquery.subquery.schema().field(0).data_type();
             let types = [&test.expr.get_type(inputs)?, of];
@@ -44,7 +40,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         {
             // It compares as an operator does, and returns its first argument.
             let stays_real = call.name() == "nullif" && has_real(&call.args[..1], inputs)?;
-            convert(call.args.iter_mut().collect(), DataType::is_floating, Float64, inputs)?;
+            convert(call.args.iter_mut().collect(), |of| !of.is_integer(), Float64, inputs)?;
             if stays_real {
                 expression = cast(expression, Float32);
             }
@@ -52,12 +48,26 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         Expr::Case(Case { expr: Some(value), when_then_expr, .. }) => {
             let keys = when_then_expr.iter_mut().map(|(key, _)| &mut **key);
-            widen(keys.chain([&mut **value]).collect(), inputs)?
-                | narrow(operands(&mut expression), inputs)?
+            compare(value, keys.collect(), inputs)? | narrow(operands(&mut expression), inputs)?
         }
         _ => narrow(operands(&mut expression), inputs)?,
     };
     Ok(Transformed::new_transformed(expression, has_changed))
+}
+
+/// Two or more constants of `IN` become one array, whose type the tested value helps to choose.
+fn prepare_list(InList { expr, list, .. }: &mut InList, inputs: &DFSchema) -> Result<bool> {
+    let (mut constants, mut others): (Vec<_>, Vec<_>) =
+        list.iter_mut().partition(|it| !it.any_column_refs());
+    if constants.len() < 2 {
+        others.append(&mut constants);
+    }
+    let mut value = (**expr).clone();
+    constants.push(&mut value);
+    let is_narrow = narrow(constants, inputs)?;
+    let has_compared = compare(expr, others, inputs)?;
+    // The array is compared as an operand is.
+    Ok(widen(list.iter_mut().chain([&mut **expr]).collect(), inputs)? || is_narrow || has_compared)
 }
 
 fn computes_in_float8(function: &str) -> bool {
@@ -69,17 +79,44 @@ fn has_real<'e>(values: impl IntoIterator<Item = &'e Expr>, inputs: &DFSchema) -
     values.into_iter().try_fold(false, |found, it| Ok(found || it.get_type(inputs)? == Float32))
 }
 
-/// Lets a `real` win among values that stand for each other; whether one of them has changed.
-pub(super) fn narrow(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
-    let mut has_real = false;
-    for value in &values {
-        match value.get_type(inputs)? {
-            Float32 => has_real = true,
-            Float64 if !is_literal(value, None) => return Ok(false),
-            _ => {}
+/// Lets a `real` win among values that stand for each other; whether it does.
+pub(super) fn narrow(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
+    if !has_real(values.iter().map(|it| &**it), inputs)? {
+        return Ok(false);
+    }
+    for value in &mut values {
+        if value.get_type(inputs)? == Float64 && has_float(value, inputs)? {
+            return Ok(false);
         }
     }
-    Ok(has_real && convert(values, |_| true, Float32, inputs)?)
+    values.iter_mut().for_each(|value| read_quoted(value));
+    convert(values, |_| true, Float32, inputs).map(|_| true)
+}
+
+/// Whether a value is computed or chosen from a float that is no literal.
+fn has_float(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
+    let mut found = Vec::new();
+    leaves(value, &mut found);
+    found.into_iter().try_fold(false, |has, it| Ok(has || is_float(it, inputs, None)?))
+}
+
+/// Prepares a value and those that it is compared with one by one; whether a `real` has mattered.
+fn compare<'e>(
+    value: &'e mut Expr,
+    mut others: Vec<&'e mut Expr>,
+    inputs: &DFSchema,
+) -> Result<bool> {
+    let is_real = has_real([&*value], inputs)?;
+    others.iter_mut().filter(|_| is_real).for_each(|other| read_quoted(other));
+    others.push(value);
+    Ok(widen(others, inputs)? || is_real)
+}
+
+/// Makes a `real` of a quoted number. DataFusion would read it in the type of the widest operand.
+fn read_quoted(value: &mut Expr) {
+    if value.as_literal().is_some_and(|it| it.data_type().is_string()) {
+        *value = cast(std::mem::take(value), Float32);
+    }
 }
 
 /// Casts the integers beside a `real`; whether there were some.

@@ -1,7 +1,7 @@
 //! The file `member` of a data folder: whose folder it is, and what ties its parts together.
 //!
 //! ```text
-//! magic "ASPENMBR" · version u32 = 5 · record · CRC-32 of everything before it
+//! magic "ASPENMBR" · version u32 = 6 · record · CRC-32 of everything before it
 //! ```
 //!
 //! Invariant: the file is replaced as a whole, and is durable once [`MemberFile::write`] returns.
@@ -18,7 +18,7 @@ use net_disk::Disk;
 use net_types::{EntityId, PeerAddr, lock, lock_for_disk};
 
 use crate::limits::MAX_WITNESSES;
-use crate::net::{KnownStart, MAX_BOOTS};
+use crate::net::{Branch, KnownStart, MAX_BOOTS};
 use crate::runtime::random;
 use crate::snapshot::ROWS_VERSION;
 
@@ -57,6 +57,8 @@ record! {
         /// The voters at the node's join. They say who leads until its log lists the node itself, since the
         /// members of earlier entries may all be gone.
         pub witnesses: Vec<PeerAddr> [MAX_WITNESSES],
+        /// The history of the cluster that the node follows.
+        pub branch: Branch,
     }
 }
 
@@ -77,6 +79,7 @@ impl MemberRecord {
             secret: (0..4).flat_map(|_| random().to_le_bytes()).collect(),
             boots: Vec::new(),
             witnesses: Vec::new(),
+            branch: Branch::default(),
         }
     }
 
@@ -204,6 +207,7 @@ mod tests {
             secret: Bytes::from_static(&[12]),
             boots: vec![13],
             witnesses: Vec::new(),
+            branch: Branch::default(),
         }
     }
 
@@ -212,7 +216,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520500000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00"
+            "415350454e4d42520600000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00 000000"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

@@ -25,6 +25,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RPCTypes};
 
+use super::branch::DIVERGED;
 use super::message::{RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal};
 use super::peers::{Peers, REPORT_COUNTS};
 use super::pipeline::{Pipeline, RpcError};
@@ -109,6 +110,7 @@ impl CallError {
                 | Refusal::Storage
                 | Refusal::NotMember
                 | Refusal::OtherCluster
+                | Refusal::Diverged
                 | Refusal::LostData),
             ) => RPCError::Unreachable(Unreachable::from_string(format!("refused: {reason:?}"))),
             Self::Refused(
@@ -184,6 +186,7 @@ impl RaftClient {
             sender: peers.local,
             wall_ms: sent.0,
             cluster: peers.cluster(),
+            branch: peers.branch(),
             log_time: peers.log_time().tell(sent_at),
             request,
         };
@@ -207,6 +210,7 @@ impl RaftClient {
                     "belongs to another cluster, though both have the same mesh secret: one of the \
                      two was started on the folder or at the address of a member of the other",
                 ),
+                Refusal::Diverged => Some(DIVERGED),
                 Refusal::LostData => {
                     Some("has lost its data: expunge it, and add a node with an empty folder")
                 }

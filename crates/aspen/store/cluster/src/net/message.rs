@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request  version u8 = 1 · sender LEB128 · sender's wall clock LEB128 ms · its cluster LEB128
-//!          · log time · number u8 · body
+//!          · its branch · log time · number u8 · body
 //! reply    version u8 = 1 · receiver's wall clock LEB128 ms · its highest feature level LEB128
 //!          · log time · whether its disk has room u8 · number u8 · body
 //! log time term of the leader whose clock the sender knows LEB128 · that clock LEB128 ms
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use net_types::PeerAddr;
 use net_wire::limits::MAX_ENTRY_BYTES;
 
+use super::branch::Branch;
 use super::receipt::Receipt;
 use super::starts::{Greeting, Held, MAX_BOOTS, Start};
 use super::time_estimate::TimeReport;
@@ -207,6 +208,8 @@ numbers! {
         OtherCluster = 9,
         /// The receiver has the key of a present or former member, but not its data.
         LostData = 10,
+        /// The two have followed different copies of one data folder.
+        Diverged = 11,
     }
 }
 
@@ -217,6 +220,7 @@ pub(crate) struct RaftRequestFrame {
     pub wall_ms: u64,
     /// The random number of the sender's cluster.
     pub cluster: u64,
+    pub branch: Branch,
     /// What the sender knows of log time.
     pub log_time: TimeReport,
     pub request: RaftRequest,
@@ -250,6 +254,7 @@ impl Wire for RaftRequestFrame {
         put_varint(self.sender, out);
         put_varint(self.wall_ms, out);
         put_varint(self.cluster, out);
+        self.branch.put(out);
         self.log_time.put(out);
         self.request.put(out);
     }
@@ -261,13 +266,14 @@ impl Wire for RaftRequestFrame {
             sender: input.varint()?,
             wall_ms: input.varint()?,
             cluster: input.varint()?,
+            branch: Branch::take(input)?,
             log_time: TimeReport::take(input)?,
             request: RaftRequest::take(input)?,
         })
     }
 
     fn size_hint(&self) -> usize {
-        44 + self.request.size_hint()
+        64 + self.request.size_hint()
     }
 }
 
@@ -332,6 +338,7 @@ mod tests {
     use net_types::EntityId;
     use proptest::prelude::*;
 
+    const BRANCH: Branch = Branch { era: 1, tag: 2, root: 3 };
     const LOG_TIME: TimeReport = TimeReport { term: 4, log_ms: 2 };
 
     fn id(term: u64, index: u64) -> EntryId {
@@ -357,7 +364,7 @@ mod tests {
         let hash = SnapshotId([9; 32]);
         vec![
             (
-                "0107e80705040201020301010104010103020205010002060203616263",
+                "0107e80705010203040201020301010104010103020205010002060203616263",
                 RaftRequest::Append {
                     vote: vote(),
                     previous: Some(id(1, 4)),
@@ -366,13 +373,13 @@ mod tests {
                 },
             ),
             (
-                "0107e80705040202020301010104 01",
+                "0107e80705010203040202020301010104 01",
                 RaftRequest::Vote { vote: vote(), last: Some(id(1, 4)), is_transfer: true },
             ),
-            ("0107e8070504020302030100", RaftRequest::PreVote { vote: vote(), last: None }),
-            ("0107e80705040204#ac02", RaftRequest::SnapshotOffer { id: hash, len: 300 }),
+            ("0107e8070501020304020302030100", RaftRequest::PreVote { vote: vote(), last: None }),
+            ("0107e80705010203040204#ac02", RaftRequest::SnapshotOffer { id: hash, len: 300 }),
             (
-                "0107e80705040205#ac0204017a",
+                "0107e80705010203040205#ac0204017a",
                 RaftRequest::SnapshotPart {
                     id: hash,
                     offset: 300,
@@ -381,7 +388,7 @@ mod tests {
                 },
             ),
             (
-                "0107e80705040206020301#0104000000",
+                "0107e80705010203040206020301#0104000000",
                 RaftRequest::SnapshotInstall {
                     vote: vote(),
                     id: hash,
@@ -391,11 +398,11 @@ mod tests {
                 },
             ),
             (
-                "0107e807050402070203010801 0104",
+                "0107e807050102030402070203010801 0104",
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 01 0203 01 0405",
+                "0107e80705010203040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 01 0203 01 0405",
                 RaftRequest::Greet {
                     start: start(),
                     held: Held { next: 300, settled: 7 },
@@ -406,7 +413,7 @@ mod tests {
                 },
             ),
             (
-                "0107e80705040209 01 01 # 01 047f00000101 00 00",
+                "0107e80705010203040209 01 01 # 01 047f00000101 00 00",
                 RaftRequest::Join { is_return: true, witnesses: vec![start().addr] },
             ),
         ]
@@ -419,6 +426,7 @@ mod tests {
                 sender: 7,
                 wall_ms: 1_000,
                 cluster: 5,
+                branch: BRANCH,
                 log_time: LOG_TIME,
                 request,
             };
@@ -482,8 +490,15 @@ mod tests {
             let request =
                 RaftRequest::Append { vote: vote(), previous: None, committed: None, entries };
             RaftRequestFrame::from_bytes(
-                RaftRequestFrame { sender: 7, wall_ms: 1, cluster: 5, log_time: LOG_TIME, request }
-                    .to_bytes(),
+                RaftRequestFrame {
+                    sender: 7,
+                    wall_ms: 1,
+                    cluster: 5,
+                    branch: BRANCH,
+                    log_time: LOG_TIME,
+                    request,
+                }
+                .to_bytes(),
             )
         };
         // One read of the log, in few entries and in many.
@@ -513,7 +528,7 @@ mod tests {
         #[test]
         fn damaged_messages_never_panic(at: prop::sample::Index, bit in 0u8..8, cut: prop::sample::Index) {
             for (_, request) in requests() {
-                let frame = RaftRequestFrame { sender: 7, wall_ms: 1_000, cluster: 5, log_time: LOG_TIME, request };
+                let frame = RaftRequestFrame { sender: 7, wall_ms: 1_000, cluster: 5, branch: BRANCH, log_time: LOG_TIME, request };
                 let mut bytes = frame.to_bytes().to_vec();
                 let at = at.index(bytes.len());
                 bytes[at] ^= 1 << bit;

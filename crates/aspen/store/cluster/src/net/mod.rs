@@ -1,5 +1,6 @@
 //! Consensus between members: the messages, and both ends of them over a transport.
 
+mod branch;
 mod client;
 mod cluster_clock;
 mod gate;
@@ -17,6 +18,7 @@ mod time_estimate;
 mod transport;
 mod trust;
 
+pub(crate) use branch::Branch;
 pub(crate) use client::RaftDialer;
 pub(crate) use cluster_clock::{ClusterClock, OddClock, PassedTimes};
 pub use gate::Refused;

@@ -14,6 +14,7 @@ use net_types::{Instant, PeerAddr, lock};
 use net_wire::Class;
 use tokio::sync::Notify;
 
+use super::branch::Branch;
 use super::cluster_clock::{ClusterClock, PassedTimes};
 use super::leader_contact::LeaderContact;
 use super::time_estimate::{TimeEstimate, TimeReport};
@@ -44,6 +45,8 @@ pub(crate) struct Peers {
     pub(crate) clock: Arc<dyn Clock>,
     /// The cluster that this node belongs to; 0 for none.
     cluster: AtomicU64,
+    /// The branch that is durable in its folder.
+    branch: Mutex<Branch>,
     /// The wall clock that they agree on.
     pub(crate) agreed: ClusterClock,
     /// What each member said of itself last.
@@ -70,6 +73,7 @@ impl Peers {
             agreed: ClusterClock::new(local, clock.clone(), passed),
             clock,
             cluster: AtomicU64::new(0),
+            branch: Mutex::default(),
             reports: Mutex::default(),
             level_changed: Notify::new(),
             was_disowned: AtomicBool::new(false),
@@ -85,6 +89,14 @@ impl Peers {
 
     pub(super) fn set_cluster(&self, cluster: u64) {
         self.cluster.store(cluster, Ordering::Release);
+    }
+
+    pub(super) fn branch(&self) -> Branch {
+        *lock(&self.branch)
+    }
+
+    pub(super) fn set_branch(&self, branch: Branch) {
+        *lock(&self.branch) = branch;
     }
 
     /// Asks another node, member or not; `None` if it does not answer or its answer cannot be read.

@@ -17,12 +17,13 @@ use openraft::raft::{
 use openraft::{Raft, Snapshot};
 use tokio::sync::Mutex;
 
+use super::branch::{Branch, DIVERGED};
 use super::greeter::Greeter;
 use super::message::{
     RaftReply, RaftReplyFrame, RaftRequest, RaftRequestFrame, Refusal, are_consecutive,
 };
 use super::peers::Peers;
-use super::standing::{SenderVerdict, is_listed};
+use super::standing::SenderVerdict;
 use super::starts::Greeting;
 use super::trust::Trust;
 use crate::condition::{Condition, ensure};
@@ -109,16 +110,17 @@ impl RaftService {
             ));
         }
         is_ours?;
+        if self.peers.branch().diverges_from(frame.branch) {
+            self.greeter.note_stranger(format!("node {} {DIVERGED}", frame.sender));
+            return Err(Refusal::Diverged);
+        }
         if let RaftRequest::Join { .. } = frame.request {
             return Ok(RaftReply::Joined {});
         }
         if let RaftRequest::Greet { start, held, boots, is_open, receipt, returned } = frame.request
         {
             if is_open && self.was_guarded(from) {
-                return Ok(RaftReply::Greeted {
-                    greeting: Greeting::Unguarded,
-                    other: Some(start),
-                });
+                return Ok(RaftReply::Greeted { greeting: Greeting::Outdated, other: Some(start) });
             }
             let members = self.members();
             let members = members.membership();
@@ -146,9 +148,25 @@ impl RaftService {
             frame.request,
             RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. }
         );
+        // It has missed a change of the voters, or runs on a copy of its folder from before that.
+        ensure(frame.branch.era >= self.peers.branch().era, || Refusal::TooEarly)?;
         self.peers.hear_log_time(frame.log_time, has_entries);
         self.greeter.ensure_open(frame.sender, from)?;
+        if has_entries && frame.branch != self.peers.branch() {
+            self.follow(frame.branch).await?;
+        }
         self.answer(frame.request).await
+    }
+
+    /// Takes the later branch of a leader. An only voter would have begun that branch itself.
+    async fn follow(&self, branch: Branch) -> Result<(), Refusal> {
+        let stored = self.members();
+        let members = stored.membership();
+        if members.voter_ids().eq([self.peers.local]) && self.trust.has_arrived(members) {
+            self.greeter.refuse_only_voter();
+            return Err(Refusal::Stopped);
+        }
+        self.greeter.follow(branch).await.map_err(|_| Refusal::Storage)
     }
 
     fn members(&self) -> Arc<StoredMembership> {
@@ -218,11 +236,6 @@ impl RaftService {
         let (standing, members) = {
             let metrics = server.borrow_watched();
             let members = &metrics.membership_config;
-            if !is_listed(members.membership(), frame.sender, from)
-                && self.greeter.is_objector(frame.sender, from)
-            {
-                return false;
-            }
             let standing = self.trust.standing(members, frame.sender, from);
             (standing, (standing == SenderVerdict::Unknown).then(|| members.clone()))
         };
@@ -421,7 +434,14 @@ mod tests {
     /// Node 1 asks `node`.
     async fn ask(node: &ClusterNode, request: RaftRequest) -> RaftReply {
         let log_time = TimeReport { term: 0, log_ms: 0 };
-        let frame = RaftRequestFrame { sender: 1, wall_ms: 0, cluster: 0, log_time, request };
+        let frame = RaftRequestFrame {
+            sender: 1,
+            wall_ms: 0,
+            cluster: 0,
+            branch: Branch::default(),
+            log_time,
+            request,
+        };
         let reply = node.handle_raft(entity(1), frame.to_bytes()).await;
         RaftReplyFrame::from_bytes(reply).unwrap().reply
     }

@@ -77,8 +77,6 @@ numbers! {
         Outdated = 3,
         /// The member runs as another process.
         Copied = 4,
-        /// The member has required tokens, and this process does not.
-        Unguarded = 5,
     }
 }
 
@@ -285,7 +283,7 @@ impl Rival {
 pub(crate) fn refusal(node: u64, greeting: Greeting, refused: &Start, known: &Start) -> String {
     let (there, here) = (known.place(), refused.place());
     match greeting {
-        Greeting::Outdated | Greeting::Unguarded => format!(
+        Greeting::Outdated => format!(
             "node {node} came back at {here} with an older data folder than it had at {there}, and is \
              refused"
         ),

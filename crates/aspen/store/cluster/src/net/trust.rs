@@ -67,7 +67,7 @@ impl Trust {
     }
 
     /// Whether the membership lists this node. An earlier member may have had its number.
-    fn has_arrived(&self, members: &Membership) -> bool {
+    pub(super) fn has_arrived(&self, members: &Membership) -> bool {
         members.get_node(&self.peers.local).is_some_and(|member| member.0.entity_id == self.own)
     }
 

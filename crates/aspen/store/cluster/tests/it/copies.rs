@@ -7,7 +7,7 @@ use aspen_api::MemberId;
 use aspen_cluster::disk::MemoryDisk;
 use aspen_cluster::{CheckTokens, ClusterConfig, ClusterNode, Refused};
 
-use crate::client::put;
+use crate::client::{get, put};
 use crate::mesh::{TestCluster, addr, config};
 use crate::restart::copy;
 
@@ -104,7 +104,7 @@ async fn a_former_member_that_has_missed_its_removal_harms_no_health() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voters_copy_reports_a_later_voter_and_is_refused_by_one_that_it_knows() {
+async fn a_voters_copy_that_waits_for_a_welcome_is_refused_by_a_later_voter() {
     let mut cluster = TestCluster::unformed(4).await;
     let first = cluster.nodes[&1].clone();
     first.init().await.unwrap();
@@ -121,11 +121,7 @@ async fn a_voters_copy_reports_a_later_voter_and_is_refused_by_one_that_it_knows
         cluster.stop(n).await;
     }
     cluster.disks.insert(2, old);
-    let second = cluster.start(2).await.clone();
-    settle().await;
-    expect_reason(&second, "node 3 is unknown here");
-    cluster.start(1).await;
-    expect_refusal(&second).await;
+    expect_refusal(cluster.start(2).await).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,7 +190,7 @@ async fn the_voters_of_a_copy_do_not_end_the_true_folder() {
     cluster.disks.insert(1, newest);
     let first = cluster.start(1).await.clone();
     expect_no_refusal(&first).await;
-    expect_reason(&first, "node 4 is unknown here");
+    expect_reason(&first, "node 4 has followed another copy");
     cluster.start(2).await;
     expect_no_refusal(&first).await;
     put(&cluster.nodes[&cluster.leader().await], "k", "v").await.unwrap();
@@ -202,6 +198,48 @@ async fn the_voters_of_a_copy_do_not_end_the_true_folder() {
     cluster.stop(2).await;
     expect_no_refusal(&first).await;
     assert!(!cluster.nodes[&4].is_leader());
+}
+
+/// Node 2 is a learner of the copy, and a voter of the true folder. With nodes 3 and 4 it is the other way round.
+#[tokio::test(start_paused = true)]
+async fn the_leader_of_a_copy_is_not_followed_by_the_learners_that_it_lists() {
+    for was_larger in [false, true] {
+        let mut cluster = TestCluster::unformed(4).await;
+        let first = cluster.nodes[&1].clone();
+        first.init().await.unwrap();
+        for n in [2, 3, 4] {
+            first.add_learner(MemberId(n), addr(n)).await.unwrap();
+        }
+        if was_larger {
+            cluster.change_voters(&[1, 2].map(MemberId)).await;
+            cluster.change_voters(&[MemberId(1)]).await;
+            first.add_learner(MemberId(2), addr(2)).await.unwrap();
+        }
+        settle().await;
+        cluster.stop(3).await;
+        cluster.stop(4).await;
+        let old = copy(&cluster.disks[&1]);
+        cluster.change_voters(&[1, 2].map(MemberId)).await;
+        put(&first, "k", "true").await.unwrap();
+        cluster.stop(2).await;
+        cluster.stop(1).await;
+
+        let newest = cluster.disks.insert(1, old).unwrap();
+        for n in [1, 3, 4] {
+            cluster.start(n).await;
+        }
+        put(&cluster.nodes[&cluster.leader().await], "k", "copy").await.unwrap();
+        cluster.change_voters(&[3, 4].map(MemberId)).await;
+        settle().await;
+        cluster.stop(1).await;
+        cluster.disks.insert(1, newest);
+        for n in [2, 1] {
+            expect_no_refusal(cluster.start(n).await).await;
+        }
+        let leader = [1, 2].map(|n| &cluster.nodes[&n]).into_iter().find(|it| it.is_leader());
+        assert_eq!(get(leader.unwrap(), "k").await.unwrap().as_deref(), Some("true"));
+        expect_reason(&cluster.nodes[&2], "has followed another copy");
+    }
 }
 
 #[tokio::test(start_paused = true)]

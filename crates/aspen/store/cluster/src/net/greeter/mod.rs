@@ -8,13 +8,14 @@
 
 mod rounds;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use net_types::{EntityId, Instant, PeerAddr, lock};
 
+use super::branch::Branch;
 use super::client::RaftDialer;
 use super::gate::{Gate, Refused};
 use super::message::{RaftReply, Refusal};
@@ -22,12 +23,12 @@ use super::receipt::Receipt;
 use super::starts::{Greeting, GreetingReply, Held, Start, Starts, refusal};
 use crate::limits::{CLOCK_NOTE_INTERVAL, GREETING_INTERVAL};
 use crate::member_file::{MemberFile, MemberRecord};
-use crate::runtime::Blocking;
+use crate::runtime::{Blocking, random};
 use crate::state::next_of;
 use crate::storage::StateMachine;
 use crate::types::Membership;
 
-/// Callers that wait for a greeting, and objectors that are remembered.
+/// Callers that wait for a greeting.
 const MAX_CALLERS: usize = 16;
 
 /// Greets others and answers their greetings.
@@ -45,8 +46,6 @@ pub(crate) struct Greeter {
     stranger: Mutex<Option<(String, Instant)>>,
     /// Callers that wait for a greeting, and whether their welcome counts.
     callers: Mutex<BTreeMap<u64, (EntityId, bool)>>,
-    /// Nodes that have refused this process, but are not listed here.
-    objectors: Mutex<BTreeSet<EntityId>>,
     /// For the last membership that is durable in the file.
     receipt: Mutex<Receipt>,
 }
@@ -64,28 +63,16 @@ impl Greeter {
         let now = dialer.peers.clock.now();
         let starts = file.inspect(|record| {
             dialer.peers.set_cluster(record.cluster);
+            dialer.peers.set_branch(record.branch);
             Starts::new(&record.starts, now)
         });
         let (gate, starts) = (Gate::default(), Mutex::new(starts));
         if !needs_welcome {
             gate.open();
         }
-        let (rival, stranger, callers, objectors) = Default::default();
+        let (rival, stranger, callers) = Default::default();
         let receipt = Mutex::new(file.inspect(Receipt::of));
-        Self {
-            own,
-            state,
-            dialer,
-            file,
-            blocking,
-            gate,
-            starts,
-            rival,
-            stranger,
-            callers,
-            objectors,
-            receipt,
-        }
+        Self { own, state, dialer, file, blocking, gate, starts, rival, stranger, callers, receipt }
     }
 
     fn local(&self) -> u64 {
@@ -147,9 +134,14 @@ impl Greeter {
     /// Takes no part any more if a later state of this folder has made the receipt.
     pub(in crate::net) fn check_receipt(&self, receipt: Receipt) {
         if self.file.inspect(|record| receipt.outdates(record)) {
-            let text = "this node runs on an older data folder: it has had other members since";
-            self.gate.shut(Refused::Outdated(text.into()));
+            self.refuse_only_voter();
         }
+    }
+
+    /// Takes no part any more: this folder has no other voters, and a later state of it had some.
+    pub(in crate::net) fn refuse_only_voter(&self) {
+        let text = "this node runs on an older data folder: it has had other members since";
+        self.gate.shut(Refused::Outdated(text.into()));
     }
 
     /// Notes durably that the folder is older than what the node has acknowledged. Its starts count like
@@ -188,18 +180,6 @@ impl Greeter {
         if callers.len() < MAX_CALLERS && callers.get(&sender) != Some(&(from, true)) {
             callers.insert(sender, (from, is_member));
         }
-    }
-
-    /// Whether a caller that is not listed has refused this process. Health then shows it.
-    pub(in crate::net) fn is_objector(&self, sender: u64, from: EntityId) -> bool {
-        let is_objector = lock(&self.objectors).contains(&from);
-        if is_objector {
-            self.note_stranger(format!(
-                "node {sender} is unknown here, and has met another copy of this node's data folder: stop \
-                 this node if its copy is the old one, and node {sender} if an old copy has added it"
-            ));
-        }
-        is_objector
     }
 
     /// Answers the greeting of a member. Only one that comes with a `receipt` is binding.
@@ -252,14 +232,34 @@ impl Greeter {
 
     /// Makes this node one of a cluster, durably. See [`MemberRecord::witnesses`].
     pub(crate) async fn join(&self, cluster: u64, witnesses: Vec<PeerAddr>) -> io::Result<()> {
-        self.file.change(|record| (record.cluster, record.witnesses) = (cluster, witnesses));
+        let branch = Branch::default();
+        self.file.change(|it| (it.cluster, it.witnesses, it.branch) = (cluster, witnesses, branch));
         self.save().await?;
+        self.dialer.peers.set_branch(branch);
         self.dialer.peers.set_cluster(cluster);
         Ok(())
     }
 
+    /// Begins a branch, before the only voter gets others.
+    pub(crate) async fn grow(&self) -> io::Result<()> {
+        self.follow(self.file.inspect(|it| it.branch.grown(it.members_at, random() as u32))).await
+    }
+
+    /// Takes a later branch, durably.
+    pub(in crate::net) async fn follow(&self, branch: Branch) -> io::Result<()> {
+        self.file.change(|record| {
+            if record.branch.era < branch.era {
+                record.branch = branch;
+            }
+        });
+        let branch = self.file.inspect(|record| record.branch);
+        self.save().await?;
+        self.dialer.peers.set_branch(branch);
+        Ok(())
+    }
+
     /// See [`MemberRecord::witnesses`].
-    pub(in crate::net) fn witnesses(&self) -> Vec<PeerAddr> {
+    pub(crate) fn witnesses(&self) -> Vec<PeerAddr> {
         self.file.inspect(|record| record.witnesses.clone())
     }
 

@@ -2,9 +2,6 @@
 //!
 //! A voter holds a start that it has welcomed against each folder that does not remember it. So a process first
 //! asks without binding the voters, as a pre-vote does, and an old copy that finds no majority leaves no trace.
-//!
-//! A node that is not listed here and refuses this process has joined either after this copy of the folder was
-//! made, or through another copy. Nothing tells the two apart, so the listed voters decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,10 +13,9 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 
-use super::{Greeter, MAX_CALLERS};
+use super::Greeter;
 use crate::limits::GREETING_INTERVAL;
 use crate::net::gate::Refused;
-use crate::net::standing::is_listed;
 use crate::net::starts::{Greeting, Start, WITHDRAWN, refusal};
 use crate::types::{Membership, Types};
 
@@ -125,7 +121,7 @@ impl Greeter {
         // A refused process asks on, so that each voter can name it.
         while missing > 0 || self.gate.reason().is_some() {
             let Some((peer, reply)) = replies.next().await else { return false };
-            let is_welcome = self.hear(members, &BTreeSet::new(), &peer, reply);
+            let is_welcome = self.hear(reply) && peer.is_member;
             missing = missing.saturating_sub(usize::from(is_welcome));
         }
         true
@@ -139,7 +135,8 @@ impl Greeter {
                 self.gate.open();
             }
             let Some((peer, reply)) = replies.next().await else { return };
-            if self.hear(members, welcomed, &peer, reply) {
+            // A stranger may be a former member. Members know better.
+            if (peer.is_member || welcomed.is_empty()) && self.hear(reply) && peer.is_member {
                 welcomed.insert(peer.id);
             }
         }
@@ -180,40 +177,17 @@ impl Greeter {
         self.dialer.greet(id, addr, start, (self.held(), boots), (receipt, returned))
     }
 
-    /// Takes in what a peer says; whether it is a welcome that counts.
-    fn hear(
-        &self,
-        members: &Membership,
-        welcomed: &BTreeSet<u64>,
-        peer: &Peer,
-        reply: Reply,
-    ) -> bool {
-        let is_listed = is_listed(members, peer.id, peer.addr.entity_id);
-        let (greeting, known) = match reply {
-            Some((Greeting::Welcome, rival)) => {
-                let counts = peer.is_member && (is_listed || lock(&self.objectors).is_empty());
-                if let Some(rival) = rival.filter(|_| counts) {
-                    self.note_rival(rival);
-                }
-                return counts;
-            }
-            None | Some((Greeting::Wait, _) | (_, None)) => return false,
-            Some((greeting, Some(known))) => (greeting, known),
-        };
-        // Waiting for the listed voters is not harmless if the node takes part without their word, or if it
-        // serves data without the tokens that protect it.
-        let cannot_wait = self.gate.is_open() || greeting == Greeting::Unguarded;
-        let is_confirmed = members.voter_ids().any(|voter| welcomed.contains(&voter));
-        if is_listed || cannot_wait && !is_confirmed {
-            let why = refusal(self.local(), greeting, &self.own, &known);
-            self.gate.shut(match greeting {
-                Greeting::Copied => Refused::Copied(why),
-                _ => Refused::Outdated(why),
-            });
-        } else if lock(&self.objectors).len() < MAX_CALLERS {
-            lock(&self.objectors).insert(peer.addr.entity_id);
+    /// Takes in what a peer says; whether this process is welcome.
+    fn hear(&self, reply: Reply) -> bool {
+        let Some((greeting, other)) = reply else { return false };
+        let why = |known: &Start| refusal(self.local(), greeting, &self.own, known);
+        match (greeting, other) {
+            (Greeting::Welcome, Some(rival)) => self.note_rival(rival),
+            (Greeting::Outdated, Some(known)) => self.gate.shut(Refused::Outdated(why(&known))),
+            (Greeting::Copied, Some(known)) => self.gate.shut(Refused::Copied(why(&known))),
+            (Greeting::Wait, _) | (_, None) => {}
         }
-        false
+        greeting == Greeting::Welcome
     }
 
     fn note_rival(&self, rival: Start) {

@@ -285,6 +285,14 @@ impl Consensus {
         change: impl Into<ChangeMembers<u64, Member>>,
         is_kept: bool,
     ) -> Result<(), ApiError> {
+        let (change, own) = (change.into(), self.own().0);
+        let has_others = matches!(&change, ChangeMembers::ReplaceAllVoters(all) if all.iter().any(|id| *id != own));
+        if has_others && self.members(|members| members.voter_ids().eq([own])) {
+            self.greeter.grow().await.map_err(|error| {
+                let text = format!("the leader cannot write to its data folder: {error}");
+                ApiError::new(ErrorCode::ServiceUnavailable, text)
+            })?;
+        }
         let changed = self.raft.change_membership(change, is_kept);
         in_time(async { changed.await.map(drop).map_err(of_raft_write) }).await
     }

@@ -113,7 +113,7 @@ impl Members {
         answer.ok_or_else(|| silent(id))?.map_err(|reason| {
             let why = match reason {
                 Refusal::LostData => "has the key of a former member, but not its data",
-                Refusal::OtherCluster => "belongs to another cluster",
+                Refusal::OtherCluster | Refusal::Diverged => "belongs to another cluster",
                 _ => "cannot write to its data folder",
             };
             conflict(format!(

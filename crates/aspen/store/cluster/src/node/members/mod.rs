@@ -4,19 +4,18 @@
 
 mod joining;
 mod membership;
+mod moving;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aspen_api::cluster::{AddLearner, ClusterMember, ClusterStateResult};
+use aspen_api::cluster::{ClusterMember, ClusterStateResult};
 use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, MemberId};
 use aspen_kv::{Command, Reply, Store};
 use bytes::Bytes;
-use net_types::{EntityId, Instant, PeerAddr, lock};
-use net_wire::Class;
+use net_types::{EntityId, Instant, lock};
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 
@@ -28,7 +27,7 @@ use crate::limits::{MEMBERSHIP_TIMEOUT, PROMOTE_WITHIN};
 use crate::member_file::new_cluster;
 use crate::rows::{EXPUNGED, LEFT};
 use crate::types::{Member, Types};
-use membership::{Learner, UnfinishedChange, conflict, ensure_promotable, is_near, moved};
+use membership::{Learner, UnfinishedChange, conflict, ensure_promotable, is_near};
 
 pub(super) use membership::Changed;
 
@@ -38,8 +37,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wait before a change that another leader began is finished, and before another try.
 const FINISH_PAUSE: Duration = Duration::from_millis(200);
-/// Wait before the members are told of a move again.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
 
 /// The key whose presence says that an identity was expunged.
 fn expunged_key(entity: &EntityId) -> Key {
@@ -387,54 +384,6 @@ impl Members {
             self.consensus.wait_for(|m| leads_elsewhere(m) || leads_again(m)).await?;
         }
         Ok(())
-    }
-
-    pub(super) async fn announce_move(&self, old: SocketAddr) {
-        let mut watch = self.consensus.watch();
-        loop {
-            let entry = self.consensus.member_addr(self.consensus.own());
-            let Some(entry) = entry else { return };
-            let wanted = moved(&entry, old, &self.consensus.config.addr.addrs);
-            if wanted == entry {
-                return;
-            }
-            self.tell_members(&wanted).await;
-            tokio::select! {
-                biased;
-                is_running = watch.changed() => if !is_running { return },
-                () = tokio::time::sleep(TELL_AGAIN) => {}
-            }
-        }
-    }
-
-    /// Has the leader change the membership. The member that is asked also learns the way to this
-    /// node, since the question comes from its new address.
-    async fn tell_members(&self, own: &PeerAddr) {
-        let id = self.consensus.own();
-        if self.consensus.is_leader() {
-            if let Err(error) = self.add_learner(id, own.clone(), None).await {
-                tracing::debug!(%error, "the new address was not taken");
-            }
-            return;
-        }
-        let leader = self.consensus.leader_id();
-        let mut others: Vec<(bool, PeerAddr)> = self.consensus.members(|members| {
-            let others = members.nodes().filter(|(other, _)| **other != id.0);
-            others
-                .map(|(other, member)| (leader != Some(MemberId(*other)), member.0.clone()))
-                .collect()
-        });
-        // The leader first.
-        others.sort_by_key(|(follows, _)| *follows);
-        for (_, other) in others {
-            let request = AddLearner { node_id: id, addr: own.clone() };
-            let peers = &self.consensus.peers;
-            let told = peers.ask(&other, Class::Foreground, ANSWER_TIMEOUT, &request).await;
-            if let Some(Ok(_)) = told {
-                tracing::info!("the members know the new address");
-                return;
-            }
-        }
     }
 
     /// Tells the transport where the members are, and follows changes of the members and the leader.

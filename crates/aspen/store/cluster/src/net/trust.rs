@@ -123,6 +123,7 @@ impl Trust {
             (false, PeerAddr { entity_id, addrs: Vec::new(), relays: Vec::new() })
         });
         let is_new = !self.has_arrived(members);
+        witnesses.iter().filter(|_| is_new).for_each(|it| self.peers.transport.add_peer(it));
         let named = witnesses.iter().chain(&self.inviters).filter(|_| is_new);
         let calls: Vec<_> = others
             .chain(finder)

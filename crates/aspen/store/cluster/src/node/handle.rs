@@ -303,10 +303,8 @@ impl ClusterNode {
     }
 
     /// Puts the node's own addresses in place of `old`, the address that members know, and returns once the
-    /// membership has them. Without effect on a node that is no member.
+    /// membership has them. Returns at once on a node that has joined no cluster.
     pub async fn announce_move(&self, old: SocketAddr) {
-        // A copy that is refused must not draw the others to itself.
-        self.0.consensus.greeter.gate.opened().await;
         self.0.members.announce_move(old).await;
     }
 

@@ -17,18 +17,21 @@ const TELL_AGAIN: Duration = Duration::from_secs(1);
 
 impl Members {
     pub(in crate::node) async fn announce_move(&self, old: SocketAddr) {
-        let mut watch = self.consensus.watch();
-        loop {
+        let (mut watch, own) = (self.consensus.watch(), &self.consensus.config.addr);
+        let entry = || {
             let entry = self.consensus.member_addr(self.consensus.own());
-            let own = &self.consensus.config.addr;
-            if let Some(entry) = entry.filter(|entry| entry.entity_id == own.entity_id) {
-                let wanted = moved(&entry, old, &own.addrs);
-                if wanted == entry {
-                    return;
-                }
-                self.tell_members(&wanted).await;
-            } else if !self.call_witnesses().await {
-                return;
+            entry.filter(|entry| entry.entity_id == own.entity_id)
+        };
+        loop {
+            if entry().is_some() {
+                // A copy that is refused must not put its address into the membership.
+                self.consensus.greeter.gate.opened().await;
+            }
+            match entry().map(|entry| (moved(&entry, old, &own.addrs), entry)) {
+                Some((wanted, entry)) if wanted == entry => return,
+                Some((wanted, _)) => self.tell_members(&wanted).await,
+                None if self.call_witnesses().await => {}
+                None => return,
             }
             tokio::select! {
                 biased;
@@ -41,6 +44,7 @@ impl Members {
     /// Shows the way to a node that its log does not list yet; whether it has joined a cluster.
     async fn call_witnesses(&self) -> bool {
         let (peers, witnesses) = (&self.consensus.peers, self.consensus.greeter.witnesses());
+        witnesses.iter().for_each(|witness| peers.transport.add_peer(witness));
         let ask = |it| peers.ask(it, Class::Foreground, ANSWER_TIMEOUT, &GetClusterState {});
         !join_all(witnesses.iter().map(ask)).await.is_empty()
     }

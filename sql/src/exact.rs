@@ -11,6 +11,7 @@ mod intervals;
 mod kernels;
 mod lists;
 mod mixed;
+mod parameters;
 mod quotients;
 mod reals;
 mod signs;
@@ -33,6 +34,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
 
 use functions::Check;
+pub(crate) use parameters::type_parameters;
 
 /// The name of a function that returns its argument.
 pub(crate) const UNMERGED: &str = "unmerged";
@@ -56,7 +58,8 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     let all = |expression, inputs: &DFSchema| {
-        reals::prepare(expression, inputs)?
+        parameters::prepare(expression, inputs)?
+            .transform_data(|it| reals::prepare(it, inputs))?
             .transform_data(|it| floats::prepare(it, inputs))?
             .transform_data(|it| mixed::prepare(it, inputs))?
             .transform_data(|it| casts::prepare(it, inputs))?

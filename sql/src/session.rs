@@ -132,7 +132,8 @@ impl Session {
             .with_allow_dml(false)
             .with_allow_statements(false);
         match reads.verify_plan(&plan) {
-            Ok(()) => subqueries::check(&plan).and_then(|()| json_as_text(plan, &state)),
+            Ok(()) => subqueries::check(&plan)
+                .and_then(|()| json_as_text(exact::type_parameters(plan)?, &state)),
             Err(_) => refuse(),
         }
     }

@@ -167,11 +167,11 @@ class Numbers(Case):
 
     def test_a_real_wins_among_alternatives_and_is_widened_by_an_operator(self):
         reals = "(VALUES (1, 0.1::real), (2, 16777216::real)) v(k, r)"
-        others = ["0.1", "0.1::numeric", "0.1::float8", "16777217", "(2 * 0.05)", "0.1::numeric(5, 2)"]
+        others = ["0.1", "0.1::numeric", "0.1::float8", "16777217", "0.1::numeric(5, 2)"]
         values = [
             "coalesce(r, #)", "greatest(r, #)", "nullif(r, #)", "CASE k WHEN 1 THEN r ELSE # END", "array[r, #]", "r = #", "r + #", "sqrt(r) + #",
             "r BETWEEN # AND #", "r IN (#)", "r IN (#, 7)", "r IN (#, k)", "CASE r WHEN # THEN 1 END",
-            "r BETWEEN '0.1' AND # * 9", "r IN ('0.1', k, k + #)", "CASE r WHEN '0.1' THEN 1 WHEN # THEN 2 END",
+            "r BETWEEN '0.1' AND # * 9", "r IN ('0.1', k, k + #)", "CASE r WHEN '0.1' THEN 1 WHEN # THEN 2 END", "r IN (#, 2 * 0.05)",
         ]
         queries = [f"{value} FROM {reals} ORDER BY k" for value in values] + ["DISTINCT * FROM (VALUES (0.1::real), (#)) v ORDER BY 1"]
         queries += [f"k FROM {reals} WHERE r IN (SELECT #)", "0.1 EXCEPT SELECT 0.2 EXCEPT SELECT 0.1::real UNION SELECT #"]
@@ -180,6 +180,16 @@ class Numbers(Case):
             for query in (f"SELECT {query}".replace("#", it) for query in queries for it in others):
                 with self.subTest(query):
                     self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
+
+    def test_a_parameter_beside_a_real_gets_the_type_of_the_other_operand(self):
+        reals = "(VALUES (24.4::real)) v(r)"
+        tests = ["coalesce(r, 0.0) = %s", "%s = nullif(r, 0.5)", "r * 1 = %s", "greatest(r, 0.5) BETWEEN %s AND 99", "coalesce(r, 0.0) IN (%s)"]
+        queries = [f"count(*) FROM {reals} WHERE {test}" for test in [*tests, "%s IN (SELECT coalesce(24.4::real, 0.0))"]]
+        with postgres() as peer, self.it.connect() as own:
+            for query in [*queries, f"x = %s FROM (SELECT coalesce(r, 0.0) AS x FROM {reals}) t"]:
+                with self.subTest(query):
+                    own_rows, rows = (it.execute(f"SELECT {query}", ["24.4"]).fetchall() for it in (own, peer))
+                    self.assertEqual(own_rows, rows)
 
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])

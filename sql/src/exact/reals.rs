@@ -114,7 +114,7 @@ fn compare<'e>(
 
 /// Makes a `real` of a quoted number. DataFusion would read it in the type of the widest operand.
 fn read_quoted(value: &mut Expr) {
-    if value.as_literal().is_some_and(|it| it.data_type().is_string()) {
+    if value.get_type(&DFSchema::empty()).is_ok_and(|of| of.is_string()) {
         *value = cast(std::mem::take(value), Float32);
     }
 }

@@ -181,9 +181,10 @@ class Numbers(Case):
                 with self.subTest(query):
                     self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
 
-    def test_a_parameter_beside_a_real_gets_the_type_of_the_other_operand(self):
-        reals = "(VALUES (24.4::real)) v(r)"
+    def test_a_parameter_gets_the_type_of_the_other_operand(self):
+        reals = "(VALUES (24.4::real, 24.4::numeric(20, 2)), (0.5, 0)) v(r, d)"
         tests = ["coalesce(r, 0.0) = %s", "%s = nullif(r, 0.5)", "r * 1 = %s", "greatest(r, 0.5) BETWEEN %s AND 99", "coalesce(r, 0.0) IN (%s)"]
+        tests += ["r = %s", "d / 3 * 1.19 < %s", "coalesce(r, d) = %s", "CASE WHEN d IS NULL THEN 0 ELSE d END = %s", "d * 1.0 + 1e-18::numeric(20, 18) > %s"]
         queries = [f"count(*) FROM {reals} WHERE {test}" for test in [*tests, "%s IN (SELECT coalesce(24.4::real, 0.0))"]]
         with postgres() as peer, self.it.connect() as own:
             for query in [*queries, f"x = %s FROM (SELECT coalesce(r, 0.0) AS x FROM {reals}) t"]:

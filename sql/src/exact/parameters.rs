@@ -1,5 +1,5 @@
-//! Whether a parameter without a type is a `real` or a `float8`. The planner decides that before the rules of
-//! `reals` have given the other operand its type.
+//! The type of a parameter that has none. The planner takes that of the other operand too early: a `CASE` still
+//! claims the type of its first branch then, and our rules for literals and `real` have not run.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -9,18 +9,17 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 
-use super::{Rewritten, rewrite};
+use super::{Rewritten, branches, rewrite};
 
 /// The plan with the types that its parameters have once our rules have run.
 pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let has_floats = plan
-        .get_parameter_types()
-        .is_ok_and(|all| all.values().flatten().any(DataType::is_floating));
-    let prepared = has_floats.then(|| plan.clone().transform_up_with_subqueries(super::prepare));
-    // Rules may fail for parameters without values.
-    let Some(Ok(Ok(types))) = prepared.map(|it| it.map(|it| it.data.get_parameter_types())) else {
+    if !plan.get_parameter_types().is_ok_and(|all| all.values().flatten().any(may_change)) {
         return Ok(plan);
-    };
+    }
+    let prepared = plan.clone().transform_up_with_subqueries(branches::loosen).data();
+    let prepared = prepared.and_then(|it| it.transform_up_with_subqueries(super::prepare).data());
+    // Rules may fail for parameters without values.
+    let Ok(types) = prepared.and_then(|it| it.get_parameter_types()) else { return Ok(plan) };
     let update = |mut value: Expr, _: &DFSchema| {
         let of = match &value {
             Expr::Placeholder(parameter) => types.get(&parameter.id).and_then(Option::as_ref),
@@ -54,10 +53,21 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     Ok(Transformed::new_transformed(expression, has_changed))
 }
 
-/// Makes one kind of float of a parameter of the other kind; whether the value was such a parameter.
+fn may_change(of: &DataType) -> bool {
+    of.is_numeric() || *of == DataType::Date32
+}
+
+/// Gives a parameter another kind of number, or a time for a date; whether the value was such a parameter.
 fn set_type(value: &mut Expr, to: &DataType) -> bool {
     let Expr::Placeholder(Placeholder { field: Some(field), .. }) = value else { return false };
-    let is_other = field.data_type().is_floating() && to.is_floating() && field.data_type() != to;
+    // The port knows no wider numeric. Each value brings its own digits.
+    let to = if to.is_decimal() { &DataType::Decimal128(38, 10) } else { to };
+    let is_other = match field.data_type() {
+        DataType::Decimal128(..) if to.is_decimal() => false,
+        DataType::Date32 => matches!(to, DataType::Timestamp(..)),
+        of if of.is_integer() && to.is_integer() => false,
+        of => of.is_numeric() && to.is_numeric() && of != to,
+    };
     if is_other {
         *field = field.clone().retyped(to.clone());
     }

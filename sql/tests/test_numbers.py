@@ -192,6 +192,14 @@ class Numbers(Case):
                     own_rows, rows = (it.execute(f"SELECT {query}", ["24.4"]).fetchall() for it in (own, peer))
                     self.assertEqual(own_rows, rows)
 
+    def test_a_rounded_numeric_compares_as_any_other(self):
+        prices = "(VALUES (1.25::numeric(10, 2), 1), (1.3::numeric(10, 2), 1))"
+        tests = ["# > 1.2", "# IN (1.3, 2.5)", f"# IN (SELECT e FROM {prices} w(e, m))", "# = one.e"]
+        self.assert_as_postgresql([
+            (f"count(*) FROM {prices} v(d, n), (SELECT 1 AS k, 1.3::numeric(10, 2) AS e) one WHERE {test.replace('#', f'round(d, {digits})')}",)
+            for test in tests for digits in ["1", "2 - 1", "n", "k"]
+        ] + [("n FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s", "2", "3")])
+
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
 

@@ -4,11 +4,12 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRewriter};
 use datafusion::error::Result;
-use datafusion::functions::math::expr_fn::round;
-use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast};
+use datafusion::functions::math::expr_fn::{random, round};
+use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast, lit};
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::{Check, fitting};
+use super::windows::constant;
 use super::{Rewritten, holds};
 use crate::error::refuse;
 
@@ -47,6 +48,17 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             } else {
                 return Ok(Transformed::no(expression));
             }
+        }
+        // The scale of the result depends on whether the digits are a literal. So the optimiser must not make
+        // one of them after the types are fixed.
+        Expr::ScalarFunction(call)
+            if call.name() == "round"
+                && call.args.len() == 2
+                && call.args[0].get_type(inputs)?.is_decimal() =>
+        {
+            let digits = cast(call.args[1].clone(), DataType::Int32);
+            call.args[1] =
+                constant(&digits)?.map_or_else(|| Check::Opaque.of([digits, random()]), lit);
         }
         Expr::Case(case) => {
             read_texts(case, inputs)?;

@@ -77,7 +77,7 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
     Ok(Transformed::no(expression))
 }
 
-fn constant(value: &Expr) -> Result<Option<ScalarValue>> {
+pub(super) fn constant(value: &Expr) -> Result<Option<ScalarValue>> {
     if value.any_column_refs() {
         return Ok(None);
     }

@@ -11,7 +11,8 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, ExactNumberInfo, Expr, Statement, Value, visit_expressions_mut,
+    self, ArrayElemTypeDef, ExactNumberInfo, Expr, Statement, Value, Visit, Visitor,
+    visit_expressions_mut,
 };
 use datafusion_postgres::arrow_pg::encoder::encode_value;
 use datafusion_postgres::pgwire::api::Type;
@@ -51,26 +52,45 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
     }
 }
 
-/// The client's types, and those that DataFusion does not infer: of `ANY($1)` and of `value->>$1`.
+/// The client's types, and those that DataFusion does not infer: of `ANY($1)`, `value->>$1` and `LIMIT $1`.
 pub(super) fn complete(statement: &Statement, declared: &[Option<Type>]) -> Vec<Option<Type>> {
-    let mut types = declared.to_vec();
-    let _ = ast::visit_expressions(statement, |expression| {
-        let found = match expression {
-            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => {
-                position(right).zip(Some(Type::TEXT_ARRAY))
-            }
-            Expr::BinaryOp { op: Arrow | LongArrow, right, .. } => {
-                position(right).zip(Some(Type::TEXT))
-            }
-            _ => None,
-        };
-        if let Some((at, of)) = found {
-            types.resize(types.len().max(at + 1), None);
-            types[at].get_or_insert(of);
+    let mut types = Completed(declared.to_vec());
+    let _ = statement.visit(&mut types);
+    types.0
+}
+
+struct Completed(Vec<Option<Type>>);
+
+impl Completed {
+    fn suggest(&mut self, value: &Expr, of: Type) {
+        if let Some(at) = position(value) {
+            self.0.resize(self.0.len().max(at + 1), None);
+            self.0[at].get_or_insert(of);
         }
-        ControlFlow::<()>::Continue(())
-    });
-    types
+    }
+}
+
+impl Visitor for Completed {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        if let Some(ast::LimitClause::LimitOffset { limit, offset, .. }) = &query.limit_clause {
+            let counts = limit.iter().chain(offset.iter().map(|offset| &offset.value));
+            counts.for_each(|count| self.suggest(count, Type::INT8));
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<()> {
+        match expression {
+            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => {
+                self.suggest(right, Type::TEXT_ARRAY)
+            }
+            Expr::BinaryOp { op: Arrow | LongArrow, right, .. } => self.suggest(right, Type::TEXT),
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Casts parameters to their declared types. Each numeric has digits of its own, so it gets the type of its value.

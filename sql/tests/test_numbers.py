@@ -198,7 +198,12 @@ class Numbers(Case):
         self.assert_as_postgresql([
             (f"count(*) FROM {prices} v(d, n), (SELECT 1 AS k, 1.3::numeric(10, 2) AS e) one WHERE {test.replace('#', f'round(d, {digits})')}",)
             for test in tests for digits in ["1", "2 - 1", "n", "k"]
-        ] + [("n FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s", "2", "3")])
+        ] + [("round(7, 2) / 2 = 3.5",), ("round(7) / 2 = 3.5",), ("trunc(9007199254740993, 0)",)])
+
+    def test_a_count_may_be_a_parameter_without_a_type(self):
+        query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"
+        with self.it.connect() as own:
+            self.assertEqual(own.execute(query, ["1", "2", "2"]).fetchall(), [(Decimal("3.8"),), (Decimal("5"),)])
 
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])

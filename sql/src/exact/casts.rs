@@ -49,16 +49,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
                 return Ok(Transformed::no(expression));
             }
         }
-        // The scale of the result depends on whether the digits are a literal. So the optimiser must not make
-        // one of them after the types are fixed.
-        Expr::ScalarFunction(call)
-            if call.name() == "round"
-                && call.args.len() == 2
-                && call.args[0].get_type(inputs)?.is_decimal() =>
-        {
-            let digits = cast(call.args[1].clone(), DataType::Int32);
-            call.args[1] =
-                constant(&digits)?.map_or_else(|| Check::Opaque.of([digits, random()]), lit);
+        Expr::ScalarFunction(call) if matches!(call.name(), "round" | "trunc") => {
+            prepare_rounding(&mut call.args, inputs)?;
         }
         Expr::Case(case) => {
             read_texts(case, inputs)?;
@@ -68,6 +60,24 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         _ => return Ok(Transformed::no(expression)),
     }
     Ok(Transformed::yes(expression))
+}
+
+/// Prepares the arguments of `round` or `trunc`.
+fn prepare_rounding(arguments: &mut [Expr], inputs: &DFSchema) -> Result<()> {
+    let [value, rest @ ..] = arguments else { return Ok(()) };
+    // As in PostgreSQL, the result does not divide like an integer.
+    if value.get_type(inputs)?.is_integer() {
+        *value = cast(value.clone(), DataType::Decimal128(20, 0));
+    }
+    // The scale of the result depends on whether the digits are a literal. So the optimiser must not make one
+    // of them after the types are fixed.
+    if let [digits] = rest
+        && value.get_type(inputs)?.is_decimal()
+    {
+        let count = cast(digits.clone(), DataType::Int32);
+        *digits = constant(&count)?.map_or_else(|| Check::Opaque.of([count, random()]), lit);
+    }
+    Ok(())
 }
 
 /// Reads constant texts among numbers as numbers. DataFusion would turn the numbers into texts.

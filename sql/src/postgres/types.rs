@@ -11,8 +11,8 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, ExactNumberInfo, Expr, Statement, Value, Visit, Visitor,
-    visit_expressions_mut,
+    self, ArrayElemTypeDef, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Statement, Value, Visit, Visitor, visit_expressions_mut,
 };
 use datafusion_postgres::arrow_pg::encoder::encode_value;
 use datafusion_postgres::pgwire::api::Type;
@@ -52,7 +52,8 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
     }
 }
 
-/// The client's types, and those that DataFusion does not infer: of `ANY($1)`, `value->>$1` and `LIMIT $1`.
+/// The client's types, and those that DataFusion does not infer: of `ANY($1)`, `value->>$1`, `round(x, $1)` and
+/// `LIMIT $1`.
 pub(super) fn complete(statement: &Statement, declared: &[Option<Type>]) -> Vec<Option<Type>> {
     let mut types = Completed(declared.to_vec());
     let _ = statement.visit(&mut types);
@@ -87,6 +88,13 @@ impl Visitor for Completed {
                 self.suggest(right, Type::TEXT_ARRAY)
             }
             Expr::BinaryOp { op: Arrow | LongArrow, right, .. } => self.suggest(right, Type::TEXT),
+            Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. })
+                if let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(digits))] =
+                    &list.args[..]
+                    && matches!(&*name.to_string().to_lowercase(), "round" | "trunc") =>
+            {
+                self.suggest(digits, Type::INT8);
+            }
             _ => {}
         }
         ControlFlow::Continue(())

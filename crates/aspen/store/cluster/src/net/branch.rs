@@ -2,10 +2,15 @@
 //!
 //! Each copy is a majority by itself, and both give out the same terms and indexes, so consensus takes their
 //! entries for the same. An only voter therefore draws a number before it lets others vote, like a timeline of
-//! PostgreSQL, and every message carries it. Invariant: a node has its leader's branch durably before it takes
-//! that leader's entries, so no leader or candidate has an older branch than the cluster.
+//! PostgreSQL, and every message carries the last ones. Invariant: a node has its leader's branch durably before
+//! it takes that leader's entries, so no leader or candidate has an older branch than the cluster.
 
 use aspen_api::record;
+use bytes::Bytes;
+
+const TAG_BYTES: usize = 4;
+/// A node that has missed this many draws cannot be told from one that has followed a copy.
+const MAX_TAGS: usize = 32;
 
 /// What people are told about a node whose branch diverges.
 pub(super) const DIVERGED: &str = "has followed another copy of a member's data folder than this node: stop the \
@@ -13,33 +18,27 @@ pub(super) const DIVERGED: &str = "has followed another copy of a member's data 
 
 record! {
     /// Which history a node follows. The default is that of a founder which has never had other voters.
-    #[derive(Copy, Default)]
+    #[derive(Default)]
     pub struct Branch {
-        /// Rises each time that an only voter gets others; 0 before the first time.
-        pub era: u64,
-        /// The random number of this era.
-        pub tag: u32,
-        /// The random number of the first era. It tells histories apart whose eras differ.
-        pub root: u32,
+        /// The numbers that were drawn in it.
+        pub draws: u64,
+        /// The last of them, four bytes each, the newest first.
+        pub tags: Bytes [MAX_TAGS * TAG_BYTES],
     }
 }
 
 impl Branch {
-    /// The branch on which an only voter gets others. `members_at` is the log index of its last membership with
-    /// other voters, so a second try stays on the branch that learners may know already.
-    pub(super) fn grown(self, members_at: u64, tag: u32) -> Self {
-        match members_at.saturating_add(1) {
-            era if era <= self.era => self,
-            era => Self { era, tag, root: if self.era == 0 { tag } else { self.root } },
-        }
+    /// The branch on which an only voter gets others.
+    pub(super) fn grown(&self, tag: [u8; TAG_BYTES]) -> Self {
+        let tags = tag.iter().chain(&self.tags).take(MAX_TAGS * TAG_BYTES);
+        Self { draws: self.draws.saturating_add(1), tags: tags.copied().collect() }
     }
 
-    /// Whether neither history can be a part of the other.
-    pub(super) fn diverges_from(self, other: Self) -> bool {
-        match self.era == other.era {
-            true => self != other,
-            false => self.era.min(other.era) > 0 && self.root != other.root,
-        }
+    /// Whether neither history is known to be a part of the other.
+    pub(super) fn diverges_from(&self, other: &Self) -> bool {
+        let (older, newer) = if self.draws <= other.draws { (self, other) } else { (other, self) };
+        let since = usize::try_from(newer.draws - older.draws).unwrap_or(usize::MAX);
+        older.draws > 0 && newer.tags.chunks(TAG_BYTES).nth(since) != older.tags.get(..TAG_BYTES)
     }
 }
 
@@ -47,21 +46,28 @@ impl Branch {
 mod tests {
     use super::*;
 
+    fn branch(tags: &[u8]) -> Branch {
+        tags.iter().fold(Branch::default(), |branch, tag| branch.grown([*tag; TAG_BYTES]))
+    }
+
     #[test]
-    fn only_branches_of_two_copies_diverge() {
-        let founder = Branch::default();
-        let (first, copy) = (founder.grown(0, 1), founder.grown(0, 2));
-        let (second, later_copy) = (first.grown(9, 3), first.grown(9, 4));
-        assert_eq!(first.grown(0, 5), first);
+    fn a_branch_diverges_unless_it_is_known_to_continue_the_other() {
+        let many: Vec<u8> = (1..=MAX_TAGS as u8 + 1).collect();
         for (one, other, diverges) in [
-            (founder, founder, false),
-            (founder, second, false),
-            (first, second, false),
-            (first, copy, true),
-            (second, later_copy, true),
-            (first, copy.grown(7, 6), true),
+            (&[][..], &[][..], false),
+            (&[], &many, false),
+            (&[1], &[1], false),
+            (&[1], &[1, 2, 3], false),
+            (&[1], &[2], true),
+            (&[1], &[2, 3], true),
+            (&[1, 2], &[1, 3], true),
+            (&[1, 2], &[1, 3, 4], true),
+            (&[1, 2], &many, false),
+            (&[1], &many, true),
         ] {
-            assert_eq!((one.diverges_from(other), other.diverges_from(one)), (diverges, diverges));
+            let (one, other) = (branch(one), branch(other));
+            assert_eq!(one.diverges_from(&other), diverges, "{one:?} {other:?}");
+            assert_eq!(other.diverges_from(&one), diverges);
         }
     }
 }

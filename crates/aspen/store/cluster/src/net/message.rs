@@ -31,7 +31,7 @@ use net_log::{EntryId, LogEntry, StoredVote};
 const VERSION: u8 = 1;
 /// Bytes of the payloads that one append carries together: the longest message, less the ids and
 /// lengths of the largest number of entries.
-pub(crate) const MAX_ENTRIES_BYTES: usize = MAX_RAFT_MESSAGE_BYTES - 32 * MAX_APPEND_ENTRIES - 256;
+pub(crate) const MAX_ENTRIES_BYTES: usize = MAX_RAFT_MESSAGE_BYTES - 32 * MAX_APPEND_ENTRIES - 512;
 
 const _: () = assert!(MAX_ENTRY_BYTES <= MAX_ENTRIES_BYTES);
 
@@ -273,7 +273,7 @@ impl Wire for RaftRequestFrame {
     }
 
     fn size_hint(&self) -> usize {
-        64 + self.request.size_hint()
+        56 + self.branch.tags.len() + self.request.size_hint()
     }
 }
 
@@ -338,7 +338,7 @@ mod tests {
     use net_types::EntityId;
     use proptest::prelude::*;
 
-    const BRANCH: Branch = Branch { era: 1, tag: 2, root: 3 };
+    const BRANCH: Branch = Branch { draws: 1, tags: Bytes::from_static(&[3]) };
     const LOG_TIME: TimeReport = TimeReport { term: 4, log_ms: 2 };
 
     fn id(term: u64, index: u64) -> EntryId {
@@ -364,7 +364,7 @@ mod tests {
         let hash = SnapshotId([9; 32]);
         vec![
             (
-                "0107e80705010203040201020301010104010103020205010002060203616263",
+                "0107e80705010103040201020301010104010103020205010002060203616263",
                 RaftRequest::Append {
                     vote: vote(),
                     previous: Some(id(1, 4)),
@@ -373,13 +373,13 @@ mod tests {
                 },
             ),
             (
-                "0107e80705010203040202020301010104 01",
+                "0107e80705010103040202020301010104 01",
                 RaftRequest::Vote { vote: vote(), last: Some(id(1, 4)), is_transfer: true },
             ),
-            ("0107e8070501020304020302030100", RaftRequest::PreVote { vote: vote(), last: None }),
-            ("0107e80705010203040204#ac02", RaftRequest::SnapshotOffer { id: hash, len: 300 }),
+            ("0107e8070501010304020302030100", RaftRequest::PreVote { vote: vote(), last: None }),
+            ("0107e80705010103040204#ac02", RaftRequest::SnapshotOffer { id: hash, len: 300 }),
             (
-                "0107e80705010203040205#ac0204017a",
+                "0107e80705010103040205#ac0204017a",
                 RaftRequest::SnapshotPart {
                     id: hash,
                     offset: 300,
@@ -388,7 +388,7 @@ mod tests {
                 },
             ),
             (
-                "0107e80705010203040206020301#0104000000",
+                "0107e80705010103040206020301#0104000000",
                 RaftRequest::SnapshotInstall {
                     vote: vote(),
                     id: hash,
@@ -398,11 +398,11 @@ mod tests {
                 },
             ),
             (
-                "0107e807050102030402070203010801 0104",
+                "0107e807050101030402070203010801 0104",
                 RaftRequest::Transfer { vote: vote(), to: 8, last: Some(id(1, 4)) },
             ),
             (
-                "0107e80705010203040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 01 0203 01 0405",
+                "0107e80705010103040208 0509 # 01 047f00000101 00 00 ac02 07 0109 01 01 0203 01 0405",
                 RaftRequest::Greet {
                     start: start(),
                     held: Held { next: 300, settled: 7 },
@@ -413,7 +413,7 @@ mod tests {
                 },
             ),
             (
-                "0107e80705010203040209 01 01 # 01 047f00000101 00 00",
+                "0107e80705010103040209 01 01 # 01 047f00000101 00 00",
                 RaftRequest::Join { is_return: true, witnesses: vec![start().addr] },
             ),
         ]

@@ -92,11 +92,15 @@ impl Peers {
     }
 
     pub(super) fn branch(&self) -> Branch {
-        *lock(&self.branch)
+        lock(&self.branch).clone()
     }
 
+    /// Takes a later branch, or forgets all for the default.
     pub(super) fn set_branch(&self, branch: Branch) {
-        *lock(&self.branch) = branch;
+        let mut own = lock(&self.branch);
+        if branch.draws == 0 || branch.draws > own.draws {
+            *own = branch;
+        }
     }
 
     /// Asks another node, member or not; `None` if it does not answer or its answer cannot be read.

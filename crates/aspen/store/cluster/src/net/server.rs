@@ -110,7 +110,7 @@ impl RaftService {
             ));
         }
         is_ours?;
-        if self.peers.branch().diverges_from(frame.branch) {
+        if self.peers.branch().diverges_from(&frame.branch) {
             self.greeter.note_stranger(format!("node {} {DIVERGED}", frame.sender));
             return Err(Refusal::Diverged);
         }
@@ -149,17 +149,18 @@ impl RaftService {
             RaftRequest::Append { .. } | RaftRequest::SnapshotInstall { .. }
         );
         // It has missed a change of the voters, or runs on a copy of its folder from before that.
-        ensure(frame.branch.era >= self.peers.branch().era, || Refusal::TooEarly)?;
+        let draws = self.peers.branch().draws;
+        ensure(frame.branch.draws >= draws, || Refusal::TooEarly)?;
         self.peers.hear_log_time(frame.log_time, has_entries);
         self.greeter.ensure_open(frame.sender, from)?;
-        if has_entries && frame.branch != self.peers.branch() {
-            self.follow(frame.branch).await?;
+        if has_entries && frame.branch.draws > draws {
+            self.follow(&frame.branch).await?;
         }
         self.answer(frame.request).await
     }
 
     /// Takes the later branch of a leader. An only voter would have begun that branch itself.
-    async fn follow(&self, branch: Branch) -> Result<(), Refusal> {
+    async fn follow(&self, branch: &Branch) -> Result<(), Refusal> {
         let stored = self.members();
         let members = stored.membership();
         if members.voter_ids().eq([self.peers.local]) && self.trust.has_arrived(members) {

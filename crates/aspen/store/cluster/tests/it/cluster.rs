@@ -353,7 +353,7 @@ async fn malformed_and_foreign_messages_are_answered_with_errors() {
         assert_eq!(answer.last(), Some(&6), "refused as malformed");
     }
     let own = cluster_number(&cluster.disks[&1]);
-    let (branch, log_time) = ([0; 3], [0; 2]);
+    let (branch, log_time) = ([0; 2], [0; 2]);
     let message =
         |head: [u8; 3], rest: &[u8]| [&head[..], &own, &branch, &log_time, rest].concat().into();
     // A vote in the name of member 1, from someone else's identity.
@@ -368,7 +368,7 @@ async fn malformed_and_foreign_messages_are_answered_with_errors() {
     let near = message([1, 50, 0], &[2, 9, 50, 0, 0, 0]);
     let answer = node.handle_raft(from, near).await;
     assert_ne!(answer.last(), Some(&6));
-    let other = bytes::Bytes::from_static(&[1, 1, 0, 77, 0, 0, 0, 0, 0, 2, 9, 1, 0, 0, 0]);
+    let other = bytes::Bytes::from_static(&[1, 1, 0, 77, 0, 0, 0, 0, 2, 9, 1, 0, 0, 0]);
     let answer = node.handle_raft(crate::mesh::entity(1), other).await;
     assert_eq!(answer.last(), Some(&9), "refused as of another cluster");
 }

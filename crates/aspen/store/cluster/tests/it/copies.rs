@@ -229,6 +229,9 @@ async fn the_leader_of_a_copy_is_not_followed_by_the_learners_that_it_lists() {
             cluster.start(n).await;
         }
         put(&cluster.nodes[&cluster.leader().await], "k", "copy").await.unwrap();
+        // It draws more numbers than the true folder has.
+        cluster.change_voters(&[MemberId(3)]).await;
+        settle().await;
         cluster.change_voters(&[3, 4].map(MemberId)).await;
         settle().await;
         cluster.stop(1).await;

@@ -63,7 +63,7 @@ impl Greeter {
         let now = dialer.peers.clock.now();
         let starts = file.inspect(|record| {
             dialer.peers.set_cluster(record.cluster);
-            dialer.peers.set_branch(record.branch);
+            dialer.peers.set_branch(record.branch.clone());
             Starts::new(&record.starts, now)
         });
         let (gate, starts) = (Gate::default(), Mutex::new(starts));
@@ -232,27 +232,35 @@ impl Greeter {
 
     /// Makes this node one of a cluster, durably. See [`MemberRecord::witnesses`].
     pub(crate) async fn join(&self, cluster: u64, witnesses: Vec<PeerAddr>) -> io::Result<()> {
-        let branch = Branch::default();
-        self.file.change(|it| (it.cluster, it.witnesses, it.branch) = (cluster, witnesses, branch));
+        self.file.change(|it| {
+            (it.cluster, it.witnesses, it.branch) = (cluster, witnesses, Branch::default())
+        });
         self.save().await?;
-        self.dialer.peers.set_branch(branch);
+        self.dialer.peers.set_branch(Branch::default());
         self.dialer.peers.set_cluster(cluster);
         Ok(())
     }
 
     /// Begins a branch, before the only voter gets others.
     pub(crate) async fn grow(&self) -> io::Result<()> {
-        self.follow(self.file.inspect(|it| it.branch.grown(it.members_at, random() as u32))).await
+        self.file
+            .change(|record| record.branch = record.branch.grown((random() as u32).to_le_bytes()));
+        self.save_branch().await
     }
 
     /// Takes a later branch, durably.
-    pub(in crate::net) async fn follow(&self, branch: Branch) -> io::Result<()> {
+    pub(in crate::net) async fn follow(&self, branch: &Branch) -> io::Result<()> {
         self.file.change(|record| {
-            if record.branch.era < branch.era {
-                record.branch = branch;
+            if record.branch.draws < branch.draws {
+                // A slice would keep its whole message in memory.
+                record.branch = Branch { draws: branch.draws, tags: branch.tags.to_vec().into() };
             }
         });
-        let branch = self.file.inspect(|record| record.branch);
+        self.save_branch().await
+    }
+
+    async fn save_branch(&self) -> io::Result<()> {
+        let branch = self.file.inspect(|record| record.branch.clone());
         self.save().await?;
         self.dialer.peers.set_branch(branch);
         Ok(())

@@ -1,9 +1,9 @@
 //! Telling apart the histories that have grown from two copies of an only voter's data folder.
 //!
 //! Each copy is a majority by itself, and both give out the same terms and indexes, so consensus takes their
-//! entries for the same. An only voter therefore draws a number before it lets others vote, like a timeline of
-//! PostgreSQL, and every message carries the last ones. Invariant: a node has its leader's branch durably before
-//! it takes that leader's entries, so no leader or candidate has an older branch than the cluster.
+//! entries for the same. An only voter therefore draws a number before it lets others vote, like a timeline
+//! of PostgreSQL, and every message carries the last ones. Invariant: a node has its leader's branch durably
+//! before it takes that leader's entries, so no leader or candidate has an older branch than the cluster.
 
 use aspen_api::record;
 use bytes::Bytes;

@@ -137,7 +137,7 @@ impl Starts {
         Self(known.collect())
     }
 
-    /// Judges a greeting of `node`. It `has` that part of the log by now, and its folder remembers those starts.
+    /// Judges a greeting of `node`. It `has` a part of the log, and the starts that its folder remembers.
     pub(crate) fn greet(
         &mut self,
         node: u64,

@@ -11,7 +11,7 @@
 //! enough, since a client that holds the secret alone could keep the voters from answering, and lead. A node
 //! that has just joined follows the first leader that finds it: it has nothing to lose. It trusts
 //! that leader until the log has reached its own arrival, since the members of earlier entries may all be gone.
-//! Until then it also asks the voters that were named at its join, and the members that an invitation has named.
+//! Until then it also asks the voters of its join, and the members that an invitation has named.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

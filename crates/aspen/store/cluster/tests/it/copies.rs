@@ -200,7 +200,7 @@ async fn the_voters_of_a_copy_do_not_end_the_true_folder() {
     assert!(!cluster.nodes[&4].is_leader());
 }
 
-/// Node 2 is a learner of the copy, and a voter of the true folder. With nodes 3 and 4 it is the other way round.
+/// Node 2 is a learner of the copy, and a voter of the true folder. Nodes 3 and 4 are the reverse.
 #[tokio::test(start_paused = true)]
 async fn the_leader_of_a_copy_is_not_followed_by_the_learners_that_it_lists() {
     for was_larger in [false, true] {

@@ -233,7 +233,7 @@ impl Greeter {
     /// Makes this node one of a cluster, durably. See [`MemberRecord::witnesses`].
     pub(crate) async fn join(&self, cluster: u64, witnesses: Vec<PeerAddr>) -> io::Result<()> {
         self.file.change(|it| {
-            (it.cluster, it.witnesses, it.branch) = (cluster, witnesses, Branch::default())
+            (it.cluster, it.witnesses, it.branch) = (cluster, witnesses, Branch::default());
         });
         self.save().await?;
         self.dialer.peers.set_branch(Branch::default());

@@ -136,7 +136,8 @@ impl Greeter {
             }
             let Some((peer, reply)) = replies.next().await else { return };
             // A stranger may be a former member. Members know better.
-            if (peer.is_member || welcomed.is_empty()) && self.hear(reply) && peer.is_member {
+            let is_welcome = (peer.is_member || welcomed.is_empty()) && self.hear(reply);
+            if is_welcome && peer.is_member {
                 welcomed.insert(peer.id);
             }
         }

@@ -50,7 +50,15 @@ pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritte
     let mut values = Vec::new();
     operands(&mut expression).into_iter().for_each(|inner| leaves(inner, &mut values));
     let is_float = |value: &Expr| matches!(value.as_literal(), Some(ScalarValue::Float64(_)));
-    if !values.iter().any(|value| is_float(value)) || !has(&values, DataType::is_decimal, inputs)? {
+    // `casts` makes a numeric of it later.
+    let is_rounded_integer = |value: &Expr| {
+        matches!(value, Expr::ScalarFunction(call) if matches!(call.name(), "round" | "trunc")
+            && call.args.iter().all(|it| it.get_type(inputs).is_ok_and(|of| of.is_integer())))
+    };
+    if !values.iter().any(|value| is_float(value))
+        || !(has(&values, DataType::is_decimal, inputs)?
+            || values.iter().any(|value| is_rounded_integer(value)))
+    {
         return Ok(Transformed::no(expression));
     }
     for value in values {

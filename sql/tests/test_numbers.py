@@ -198,7 +198,7 @@ class Numbers(Case):
         self.assert_as_postgresql([
             (f"count(*) FROM {prices} v(d, n), (SELECT 1 AS k, 1.3::numeric(10, 2) AS e) one WHERE {test.replace('#', f'round(d, {digits})')}",)
             for test in tests for digits in ["1", "2 - 1", "n", "k"]
-        ] + [("round(7, 2) / 2 = 3.5",), ("round(7) / 2 = 3.5",), ("trunc(9007199254740993, 0) + 0.5",), ("round(3, 1) * 0.1",)])
+        ] + [("round(7, 2) / 2 = 3.5",), ("round(7) / 2 = 3.5",), ("trunc(9007199254740993, 0) + 0.5",), ("abs(round(3, 1)) * 0.1",)])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

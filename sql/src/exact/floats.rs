@@ -2,7 +2,7 @@
 //! compare it with a numeric. As in PostgreSQL, such a literal becomes a numeric, and any other float wins.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
@@ -50,14 +50,16 @@ pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritte
     let mut values = Vec::new();
     operands(&mut expression).into_iter().for_each(|inner| leaves(inner, &mut values));
     let is_float = |value: &Expr| matches!(value.as_literal(), Some(ScalarValue::Float64(_)));
-    // `casts` makes a numeric of it later.
+    // `casts` makes a numeric of it later, and so of the functions around it.
     let is_rounded_integer = |value: &Expr| {
         matches!(value, Expr::ScalarFunction(call) if matches!(call.name(), "round" | "trunc")
             && call.args.iter().all(|it| it.get_type(inputs).is_ok_and(|of| of.is_integer())))
     };
     if !values.iter().any(|value| is_float(value))
         || !(has(&values, DataType::is_decimal, inputs)?
-            || values.iter().any(|value| is_rounded_integer(value)))
+            || values
+                .iter()
+                .any(|value| value.exists(|it| Ok(is_rounded_integer(it))).unwrap_or(false)))
     {
         return Ok(Transformed::no(expression));
     }

@@ -9,12 +9,12 @@ use aspen_api::record;
 use bytes::Bytes;
 
 const TAG_BYTES: usize = 4;
-/// A node that has missed this many draws cannot be told from one that has followed a copy.
+/// A node that has missed this many draws cannot be told from a follower of a copy.
 const MAX_TAGS: usize = 32;
 
 /// What people are told about a node whose branch diverges.
 pub(super) const DIVERGED: &str = "has followed another copy of a member's data folder than this node: stop the \
-    nodes that have followed the old copy for good, and replace those that are members here";
+    nodes that have followed the old copy for good, and replace each of them that is a member here";
 
 record! {
     /// Which history a node follows. The default is that of a founder which has never had other voters.

@@ -217,7 +217,9 @@ impl Greeter {
         if is_news && let Some(other) = &other {
             let text = match greeting {
                 Greeting::Welcome => refusal(sender, Greeting::Copied, other, &start),
-                _ => refusal(sender, greeting, &start, other),
+                Greeting::Wait | Greeting::Outdated | Greeting::Copied => {
+                    refusal(sender, greeting, &start, other)
+                }
             };
             tracing::warn!("{text}");
         }

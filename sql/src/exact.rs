@@ -17,6 +17,7 @@ mod reals;
 mod signs;
 mod sums;
 mod times;
+mod unordered;
 mod windows;
 
 use std::sync::Arc;
@@ -45,6 +46,7 @@ type Rewritten<T> = Result<Transformed<T>>;
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) {
     Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
+    unordered::functions().into_iter().for_each(|function| context.register_udf(function));
     aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
 }
 
@@ -68,7 +70,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| quotients::prepare(it, inputs))
     };
     let node = rewrite(node, |it, inputs| {
-        times::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
+        casts::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
     })?
     .data;
     let node = mixed::prepare_step(rewrite(node, all)?.data)?;

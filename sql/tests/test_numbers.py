@@ -175,6 +175,7 @@ class Numbers(Case):
         ]
         queries = [f"{value} FROM {reals} ORDER BY k" for value in values] + ["DISTINCT * FROM (VALUES (0.1::real), (#)) v ORDER BY 1"]
         queries += [f"k FROM {reals} WHERE r IN (SELECT #)", "0.1 EXCEPT SELECT 0.2 EXCEPT SELECT 0.1::real UNION SELECT #"]
+        queries += [f"0.1 {operation} SELECT # EXCEPT SELECT 0.1::real ORDER BY 1" for operation in ["UNION", "EXCEPT"]]
         queries += [f"r FROM {reals} {operation} SELECT # ORDER BY 1" for operation in ["UNION", "INTERSECT", "EXCEPT"]]
         with postgres() as peer, self.it.connect() as own:
             for query in (f"SELECT {query}".replace("#", it) for query in queries for it in others):
@@ -199,6 +200,15 @@ class Numbers(Case):
             (f"count(*) FROM {prices} v(d, n), (SELECT 1 AS k, 1.3::numeric(10, 2) AS e) one WHERE {test.replace('#', f'round(d, {digits})')}",)
             for test in tests for digits in ["1", "2 - 1", "n", "k"]
         ] + [("round(7, 2) / 2 = 3.5",), ("round(7) / 2 = 3.5",), ("trunc(9007199254740993, 0) + 0.5",), ("abs(round(3, 1)) * 0.1",)])
+
+    def test_a_factorial_divides_as_a_numeric(self):
+        values = ["factorial(n) / 4", "factorial(n) * 0.1", "factorial(5) / (factorial(n) * 8)", "factorial(n + 17) + 0.5"]
+        self.assert_as_postgresql([(f"{value} FROM generate_series(2, 3) s(n) ORDER BY n",) for value in values])
+
+    def test_a_window_or_an_aggregate_sorts_by_a_function_with_a_domain(self):
+        keys = ["abs(n - 3)", "sqrt(n + 1)", "ln(n)", "log10(n)", "acos(n / 9.0)", "asin(n / 9.0)", "atanh(n / 9.0)", "acosh(n)", "cosh(n - 3)"]
+        calls = ["rank() OVER (ORDER BY #)", "array_agg(n ORDER BY #, n)"]
+        self.assert_as_postgresql([(f"{call.replace('#', key)} FROM generate_series(1, 5) s(n) ORDER BY 1",) for call in calls for key in keys])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

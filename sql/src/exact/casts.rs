@@ -9,6 +9,7 @@ use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast, l
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::{Check, fitting};
+use super::times::is_whole_unit;
 use super::windows::constant;
 use super::{Rewritten, holds};
 use crate::error::refuse;
@@ -19,6 +20,16 @@ const FLOAT_DIGITS: u8 = f64::DIGITS as u8;
 /// Whether the digits of a value are unknown until it is cast.
 fn may_round(from: &DataType, to: &DataType) -> bool {
     holds(to, DataType::is_decimal) && holds(from, |it| it.is_string() || it.is_floating())
+}
+
+/// Casts the integers that are numerics in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
+pub(super) fn as_numeric(expression: Expr) -> Transformed<Expr> {
+    let digits = match &expression {
+        Expr::ScalarFunction(call) if call.name() == "factorial" => 20,
+        other if is_whole_unit(other) => 11,
+        _ => return Transformed::no(expression),
+    };
+    Transformed::yes(cast(expression, DataType::Decimal128(digits, 0)))
 }
 
 /// Runs before DataFusion adds its casts.

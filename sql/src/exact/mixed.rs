@@ -28,13 +28,20 @@ fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
         }
         (Expr::Literal(..), _) => true,
         (Expr::Alias(alias), _) => is_literal(&alias.expr, input),
-        // The planner casts the 1 in `VALUES (1), (0.5)`.
+        // The planner casts the 1 in `VALUES (1), (0.5)` and in `SELECT 1 UNION SELECT 0.5`.
+        (Expr::Cast(cast), Some(input)) if is_integer_column(&cast.expr, input.schema()) => {
+            is_literal(&cast.expr, Some(input))
+        }
         (Expr::Cast(cast), _) => cast.expr.as_literal().is_some_and(is_exact),
         (Expr::Column(name), Some(input)) => {
             input.schema().maybe_index_of_column(name).is_some_and(|at| has_literals(input, at))
         }
         _ => false,
     }
+}
+
+fn is_integer_column(value: &Expr, inputs: &DFSchema) -> bool {
+    matches!(value, Expr::Column(_)) && value.get_type(inputs).is_ok_and(|of| of.is_integer())
 }
 
 /// Whether a column holds nothing but literals.
@@ -98,7 +105,10 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             unify(keys.chain([&mut **value]).collect(), inputs)?
         }
         // A second cast tells `1::float` from a 1 that DataFusion casts later.
-        Expr::Cast(it) if it.field.data_type().is_floating() && it.expr.as_literal().is_some() => {
+        Expr::Cast(it)
+            if it.field.data_type().is_floating()
+                && (it.expr.as_literal().is_some() || is_integer_column(&it.expr, inputs)) =>
+        {
             *it.expr = cast((*it.expr).clone(), it.field.data_type().clone());
             true
         }

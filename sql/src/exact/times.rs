@@ -25,16 +25,12 @@ fn extraction(expression: &Expr) -> Option<(&str, &Expr)> {
     Some((unit.as_literal()?.try_as_str()??.trim_matches(['\'', '"']), time))
 }
 
-/// Whole units are numerics, as in PostgreSQL, so that `extract(minute FROM ..) / 60` keeps its fraction.
-pub(super) fn as_numeric(expression: Expr) -> Transformed<Expr> {
-    let has_fraction = |unit: &str| {
-        unit.eq_ignore_ascii_case("epoch")
-            || matches!(unit.parse(), Ok(IntervalUnit::Second | IntervalUnit::Millisecond))
-    };
-    match extraction(&expression).is_some_and(|(unit, _)| !has_fraction(unit)) {
-        true => Transformed::yes(cast(expression, DataType::Decimal128(11, 0))),
-        false => Transformed::no(expression),
-    }
+/// Whether the value is an `extract` of a unit that has no fraction.
+pub(super) fn is_whole_unit(value: &Expr) -> bool {
+    extraction(value).is_some_and(|(unit, _)| {
+        !unit.eq_ignore_ascii_case("epoch")
+            && !matches!(unit.parse(), Ok(IntervalUnit::Second | IntervalUnit::Millisecond))
+    })
 }
 
 /// Runs before DataFusion adds its casts, because it changes types.

@@ -109,7 +109,7 @@ pub(crate) enum RunError {
     /// The node cannot go on.
     #[error(
         "consensus has ended: {0}; if the data disk is full or failing, nothing that was acknowledged \
-         is lost: see to that, then start again"
+         is lost: see to that, then start again. If the disk is sound and this recurs, replace the node"
     )]
     Ended(String),
     /// Signals cannot be caught.

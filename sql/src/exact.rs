@@ -9,6 +9,7 @@ mod floats;
 mod functions;
 mod intervals;
 mod kernels;
+mod keys;
 mod lists;
 mod mixed;
 mod parameters;
@@ -17,7 +18,6 @@ mod reals;
 mod signs;
 mod sums;
 mod times;
-mod unordered;
 mod windows;
 
 use std::sync::Arc;
@@ -46,7 +46,6 @@ type Rewritten<T> = Result<Transformed<T>>;
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) {
     Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
-    unordered::functions().into_iter().for_each(|function| context.register_udf(function));
     aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
 }
 
@@ -54,7 +53,8 @@ pub(crate) fn register(context: &SessionContext) {
 pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
     let rule = |name, step| Arc::new(EachStep(name, step)) as Rule;
     let first = [rule("loosen_types", branches::loosen), rule("prepare_casts", prepare)];
-    [&first, rules, &[rule("add_checks", add_checks)]].concat()
+    let last = [rule("add_checks", add_checks), rule("compute_keys", keys::compute_first)];
+    [&first, rules, &last].concat()
 }
 
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {

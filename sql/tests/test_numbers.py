@@ -176,6 +176,7 @@ class Numbers(Case):
         queries = [f"{value} FROM {reals} ORDER BY k" for value in values] + ["DISTINCT * FROM (VALUES (0.1::real), (#)) v ORDER BY 1"]
         queries += [f"k FROM {reals} WHERE r IN (SELECT #)", "0.1 EXCEPT SELECT 0.2 EXCEPT SELECT 0.1::real UNION SELECT #"]
         queries += [f"0.1 {operation} SELECT # EXCEPT SELECT 0.1::real ORDER BY 1" for operation in ["UNION", "EXCEPT"]]
+        queries += [f"0.1 EXCEPT SELECT {it} FROM {reals} EXCEPT SELECT 0.1::real EXCEPT SELECT #" for it in ["k", "k::float8", "count(*)", "NULL"]]
         queries += [f"r FROM {reals} {operation} SELECT # ORDER BY 1" for operation in ["UNION", "INTERSECT", "EXCEPT"]]
         with postgres() as peer, self.it.connect() as own:
             for query in (f"SELECT {query}".replace("#", it) for query in queries for it in others):
@@ -205,10 +206,19 @@ class Numbers(Case):
         values = ["factorial(n) / 4", "factorial(n) * 0.1", "factorial(5) / (factorial(n) * 8)", "factorial(n + 17) + 0.5"]
         self.assert_as_postgresql([(f"{value} FROM generate_series(2, 3) s(n) ORDER BY n",) for value in values])
 
-    def test_a_window_or_an_aggregate_sorts_by_a_function_with_a_domain(self):
-        keys = ["abs(n - 3)", "sqrt(n + 1)", "ln(n)", "log10(n)", "acos(n / 9.0)", "asin(n / 9.0)", "atanh(n / 9.0)", "acosh(n)", "cosh(n - 3)"]
-        calls = ["rank() OVER (ORDER BY #)", "array_agg(n ORDER BY #, n)"]
-        self.assert_as_postgresql([(f"{call.replace('#', key)} FROM generate_series(1, 5) s(n) ORDER BY 1",) for call in calls for key in keys])
+    def test_a_key_of_a_sort_may_be_any_expression(self):
+        rows = "(SELECT * FROM generate_series(1, 3) UNION ALL SELECT * FROM generate_series(4, 5)) s(n)"
+        queries = [
+            f"n FROM {rows} ORDER BY #, n", f"array_agg(n ORDER BY #, n) FROM {rows}", f"cardinality(array_agg(DISTINCT # ORDER BY #)) FROM {rows}",
+            f"rank() OVER (ORDER BY #), count(*) OVER (PARTITION BY #) FROM {rows} ORDER BY n",
+        ]
+        keys = ["abs(n - 3)", "sqrt(n + 1)", "acos(n / 9.0)", "exp(n / 2.0)", "n / 2.0 > 1"]
+        self.assert_as_postgresql([(query.replace("#", key),) for query in queries for key in keys])
+
+    def test_a_literal_does_not_round_the_bigint_beside_it(self):
+        queries = ["# EXCEPT SELECT 0.5", "0.5 UNION ALL SELECT #", "* FROM (VALUES (#), (0.5)) v", "coalesce(#, 0.5)", "greatest(0.5, #)"]
+        self.assert_as_postgresql([(query.replace("#", str(2**53)),) for query in queries])
+        self.assert_refused("does not fit", [(query.replace("#", str(it)),) for query in queries for it in [2**53 + 1, 2**63 - 1]])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

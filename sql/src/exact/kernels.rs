@@ -49,14 +49,15 @@ pub(super) fn check_digits(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 pub(super) fn ensure_fits(values: &ArrayRef, to: &DataType) -> Result<()> {
     let (from, cast) = (values.data_type(), |array, to| cast_with_options(array, to, &STRICT));
     let most = match *to {
-        _ if from == to || from.is_integer() => return Ok(()),
+        _ if from == to || from.is_integer() && *to != DataType::Float64 => return Ok(()),
         DataType::List(ref element) if let Some(lists) = values.as_list_opt::<i32>() => {
             return ensure_fits(lists.values(), element.data_type());
         }
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => scale,
         _ if to.is_integer() => 0,
-        _ if (from.is_floating() || from.is_temporal())
-            && *cast(&cast(values, to)?, from)? != **values =>
+        _ if (from.is_integer() || from.is_floating() || from.is_temporal())
+            && *cast_with_options(&cast(values, to)?, from, &CastOptions::default())?
+                != **values =>
         {
             let text = "a value does not fit the type beside it. Cast both to a wider type";
             return fail(ErrorKind::Invalid, text);

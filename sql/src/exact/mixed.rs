@@ -16,11 +16,12 @@ use datafusion::logical_expr::{
 
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 
+use super::floats::operands;
+use super::functions::fitting;
 use super::{Rewritten, reals};
 
 /// Whether PostgreSQL would have a numeric or an integer here.
 fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
-    let is_exact = |it: &ScalarValue| it.is_null() || it.data_type().is_integer();
     match (value, input) {
         // No `real` holds it, and it was written with an exponent.
         (Expr::Literal(ScalarValue::Float64(Some(float)), _), _) => {
@@ -29,10 +30,9 @@ fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
         (Expr::Literal(..), _) => true,
         (Expr::Alias(alias), _) => is_literal(&alias.expr, input),
         // The planner casts the 1 in `VALUES (1), (0.5)` and in `SELECT 1 UNION SELECT 0.5`.
-        (Expr::Cast(cast), Some(input)) if is_integer_column(&cast.expr, input.schema()) => {
-            is_literal(&cast.expr, Some(input))
+        (Expr::Cast(cast), _) => {
+            is_exact(&cast.expr, input.map_or(DFSchema::empty_ref().as_ref(), |it| it.schema()))
         }
-        (Expr::Cast(cast), _) => cast.expr.as_literal().is_some_and(is_exact),
         (Expr::Column(name), Some(input)) => {
             input.schema().maybe_index_of_column(name).is_some_and(|at| has_literals(input, at))
         }
@@ -40,8 +40,8 @@ fn is_literal(value: &Expr, input: Option<&LogicalPlan>) -> bool {
     }
 }
 
-fn is_integer_column(value: &Expr, inputs: &DFSchema) -> bool {
-    matches!(value, Expr::Column(_)) && value.get_type(inputs).is_ok_and(|of| of.is_integer())
+fn is_exact(value: &Expr, inputs: &DFSchema) -> bool {
+    value.get_type(inputs).is_ok_and(|of| of.is_integer() || of.is_null())
 }
 
 /// Whether a column holds nothing but literals.
@@ -107,7 +107,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         // A second cast tells `1::float` from a 1 that DataFusion casts later.
         Expr::Cast(it)
             if it.field.data_type().is_floating()
-                && (it.expr.as_literal().is_some() || is_integer_column(&it.expr, inputs)) =>
+                && (it.expr.as_literal().is_some() || is_exact(&it.expr, inputs)) =>
         {
             *it.expr = cast((*it.expr).clone(), it.field.data_type().clone());
             true
@@ -124,7 +124,31 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         _ => false,
     };
-    Ok(Transformed::new_transformed(expression, has_changed))
+    let is_choice = matches!(expression, Expr::Case(_) | Expr::ScalarFunction(_));
+    let is_guarded = is_choice && keep_digits(operands(&mut expression), inputs)?;
+    Ok(Transformed::new_transformed(expression, has_changed || is_guarded))
+}
+
+/// Lets a `bigint` fail where only the literals beside it would round it; whether there is one.
+fn keep_digits(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
+    let (mut has_literal, mut has_changed) = (false, false);
+    for value in &values {
+        if is_float(value, inputs, None)? {
+            return Ok(false);
+        }
+        has_literal |= value.get_type(inputs)? == DataType::Float64;
+    }
+    for value in values.iter_mut().filter(|_| has_literal) {
+        if is_wide(&value.get_type(inputs)?) {
+            **value = fitting(std::mem::take(*value), &DataType::Float64)?;
+            has_changed = true;
+        }
+    }
+    Ok(has_changed)
+}
+
+fn is_wide(of: &DataType) -> bool {
+    matches!(of, DataType::Int64 | DataType::UInt64)
 }
 
 /// Runs before a step gets the common types of its rows or inputs.
@@ -133,7 +157,7 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
     match &mut node {
         LogicalPlan::Values(step) => {
             for at in columns {
-                for rule in [reals::narrow, unify] {
+                for rule in [reals::narrow, unify, keep_digits] {
                     rule(
                         step.values.iter_mut().map(|row| &mut row[at]).collect(),
                         &DFSchema::empty(),
@@ -143,6 +167,7 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
         }
         LogicalPlan::Union(step) => {
             for at in columns {
+                keep_column_digits(&mut step.inputs, at)?;
                 let Some(common) = exception(&step.inputs, at) else { continue };
                 for input in &mut step.inputs {
                     *input = cast_column(input, at, &common)?;
@@ -152,20 +177,31 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
         // `INTERSECT` and `EXCEPT`. Their result would keep the types of the left side.
         LogicalPlan::Join(step) if step.null_equality == NullEquality::NullEqualsNull => {
             for at in columns {
-                let sides = [step.left.clone(), step.right.clone()];
+                let mut sides = [step.left.clone(), step.right.clone()];
+                keep_column_digits(&mut sides, at)?;
                 let common = exception(&sides, at).or_else(|| {
                     type_union_coercion(type_at(&sides[0], at), type_at(&sides[1], at))
                 });
                 if let Some(common) = common.filter(|it| it.is_numeric() || it.is_temporal()) {
-                    for side in [&mut step.left, &mut step.right] {
-                        *side = cast_column(side, at, &common)?;
-                    }
+                    step.left = cast_column(&sides[0], at, &common)?;
+                    step.right = cast_column(&sides[1], at, &common)?;
                 }
             }
         }
         _ => {}
     }
     Ok(node)
+}
+
+/// [`keep_digits`] for a column of a set operation.
+fn keep_column_digits(inputs: &mut [Arc<LogicalPlan>], at: usize) -> Result<()> {
+    let has_literal = inputs.iter().any(|it| *type_at(it, at) == DataType::Float64)
+        && !inputs.iter().any(|it| has_floats(it, at) || type_at(it, at).is_decimal());
+    for input in inputs.iter_mut().filter(|it| has_literal && is_wide(type_at(it, at))) {
+        let to = DataType::Float64;
+        *input = map_column(input, at, |value| Ok(cast(fitting(value, &to)?, to.clone())))?;
+    }
+    Ok(())
 }
 
 /// The common type of a column of a set operation, where DataFusion would choose another.
@@ -193,16 +229,23 @@ fn exception(inputs: &[Arc<LogicalPlan>], at: usize) -> Option<DataType> {
 
 /// The step with another type for one column.
 fn cast_column(step: &Arc<LogicalPlan>, at: usize, to: &DataType) -> Result<Arc<LogicalPlan>> {
-    let (table, field) = step.schema().qualified_field(at);
-    if field.data_type() == to {
+    if type_at(step, at) == to {
         return Ok(step.clone());
     }
     // The cast can make values equal.
     if let LogicalPlan::Distinct(Distinct::All(input)) = &**step {
         return Ok(Arc::new(LogicalPlan::Distinct(Distinct::All(cast_column(input, at, to)?))));
     }
+    map_column(step, at, |value| Ok(cast(value, to.clone())))
+}
+
+fn map_column(
+    step: &Arc<LogicalPlan>,
+    at: usize,
+    change: impl Fn(Expr) -> Result<Expr>,
+) -> Result<Arc<LogicalPlan>> {
+    let (table, field) = step.schema().qualified_field(at);
     let mut columns: Vec<_> = step.schema().iter().map(Expr::from).collect();
-    columns[at] =
-        cast(columns[at].clone(), to.clone()).alias_qualified(table.cloned(), field.name());
+    columns[at] = change(columns[at].clone())?.alias_qualified(table.cloned(), field.name());
     Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, step.clone())?)))
 }

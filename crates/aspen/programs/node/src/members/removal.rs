@@ -28,6 +28,8 @@ const MARK: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs
 const LOOK: Duration = Duration::from_millis(100);
 /// Time after a handover in which uploads and moves that were under way have ended.
 const SETTLE_TIME: Duration = Duration::from_secs(30);
+/// Time in which a member must have learned that it leaves.
+const START_TIME: Duration = Duration::from_secs(30);
 /// Time without progress after which a handover fails. A log has ten minutes for its move.
 const STALL_TIME: Duration = Duration::from_secs(660);
 
@@ -238,11 +240,16 @@ impl Member {
         let mut heard = Instant::now();
         loop {
             let answer = self.monitor.handover(node_id(giver)).await;
-            heard = if answer.is_some() { Instant::now() } else { heard };
+            let answers = answer.is_some();
+            heard = if answers { Instant::now() } else { heard };
             let why = match answer.flatten() {
                 Some(Handover { left: 0, .. }) => return Ok(()),
                 Some(Handover { problem: Some(problem), .. }) => problem,
                 _ if heard.elapsed() > GIVEN_UP => "it does not answer any more".to_owned(),
+                None if answers && last.1.elapsed() > START_TIME => {
+                    "it runs, but does not get the cluster's writes. Stop it, and try again"
+                        .to_owned()
+                }
                 now if now != last.0 => {
                     last = (now, Instant::now());
                     continue;

@@ -13,8 +13,9 @@ const TAG_BYTES: usize = 4;
 const MAX_TAGS: usize = 32;
 
 /// What people are told about a node whose branch diverges.
-pub(super) const DIVERGED: &str = "has followed another copy of a member's data folder than this node: stop the \
-    nodes that have followed the old copy for good, and replace each of them that is a member here";
+pub(super) const DIVERGED: &str = "has followed another copy of a member's data folder than this node, or one \
+    of the two was down while an only voter got others 32 times: stop the nodes that have followed the old copy \
+    or were down so long for good, and replace each of them that is a member";
 
 record! {
     /// Which history a node follows. The default is that of a founder which has never had other voters.

@@ -2,6 +2,7 @@
 
 mod casts;
 mod joins;
+mod orders;
 mod rows;
 mod zones;
 
@@ -9,9 +10,9 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DateTimeField, Distinct, Expr, Ident, Interval, OrderBy, OrderByKind, Query,
-    SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, TableFactor, UnaryOperator, Value,
-    VisitMut, VisitorMut, visit_expressions_mut,
+    BinaryOperator, DateTimeField, Expr, Ident, Interval, Query, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, Statement, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
+    visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -43,8 +44,10 @@ impl VisitorMut for Adapter {
     type Break = &'static str;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
-        number_sort_keys(query);
-        adapt_body(&mut query.body)
+        orders::flatten(query)?;
+        orders::number_sort_keys(query);
+        adapt_body(&mut query.body)?;
+        orders::select_hidden_keys(query)
     }
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
@@ -206,28 +209,6 @@ fn repeat_casts(body: &mut SetExpr) {
             }
         }
         _ => {}
-    }
-}
-
-/// Writes `ORDER BY 1` for an expression of `SELECT DISTINCT`. DataFusion does not find it under a column's name.
-fn number_sort_keys(query: &mut Query) {
-    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
-        (&*query.body, &mut query.order_by)
-    else {
-        return;
-    };
-    // A wildcard ends the known positions.
-    let columns = select.projection.iter().map_while(|item| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        _ => None,
-    });
-    for key in keys.iter_mut().filter(|_| select.distinct == Some(Distinct::Distinct)) {
-        // A name or a number means a column of the result.
-        if !matches!(key.expr, Expr::Identifier(_) | Expr::Value(_) | Expr::Nested(_))
-            && let Some(at) = columns.clone().position(|it| *it == key.expr)
-        {
-            key.expr = Expr::value(Value::Number((at + 1).to_string(), false));
-        }
     }
 }
 

@@ -21,6 +21,7 @@ mod numeric;
 mod postgres;
 mod session;
 mod settings;
+mod sorts;
 mod source;
 mod statement;
 mod subqueries;

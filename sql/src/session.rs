@@ -27,6 +27,7 @@ use crate::fragment::SplitAtLogs;
 use crate::link::Link;
 use crate::logs::LogFunction;
 use crate::settings::{Options, Settings};
+use crate::sorts::KeepSorts;
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
@@ -44,6 +45,9 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     options.execution.time_zone = Some(UTC.to_owned());
     options.explain.physical_plan_only = true;
     options.sql_parser.map_string_types_to_utf8view = false;
+    options.sql_parser.enable_subquery_sort_elimination = false;
+    // It takes `lower(k) AS k` for the column `k`.
+    options.optimizer.enable_topk_aggregation = false;
     let runtime = RuntimeEnvBuilder::new()
         .with_memory_limit(MAX_OPERATOR_BYTES, 1.0)
         .with_disk_manager_builder(
@@ -89,6 +93,7 @@ impl Session {
         let state = context.state();
         let mut rules = state.physical_optimizers().to_vec();
         rules.insert(0, Arc::new(SplitAtLogs(task.clone())));
+        rules.insert(1, Arc::new(KeepSorts));
         let mut analyzer = state.analyzer().clone();
         analyzer.rules = exact::around(&analyzer.rules);
         let mut builder = SessionStateBuilder::new_from_existing(state);

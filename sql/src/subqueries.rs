@@ -3,16 +3,87 @@
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan, Operator};
 
 use crate::error::refuse;
 
 pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let check = |node: &LogicalPlan| {
         check_nulls(node)?;
+        check_correlation(node)?;
         node.apply_expressions(|expression| expression.apply(check_join))
     };
     plan.apply_with_subqueries(check).map(drop)
+}
+
+/// Whether a step passes the test. A `LATERAL` subquery has an outer row of its own, so it does not count.
+fn has_step(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
+    !matches!(plan, LogicalPlan::Subquery(_))
+        && (test(plan) || plan.inputs().into_iter().any(|input| has_step(input, test)))
+}
+
+pub(crate) fn reads_outer_row(plan: &LogicalPlan) -> bool {
+    has_step(plan, &LogicalPlan::contains_outer_reference)
+}
+
+/// The side of `inner = outer` that reads the subquery's rows.
+pub(crate) fn inner_operand(condition: &mut Expr) -> Option<&mut Expr> {
+    let Expr::BinaryExpr(both) = condition else { return None };
+    let (inner, outer) = match both.left.contains_outer() {
+        true => (&mut both.right, &both.left),
+        false => (&mut both.left, &both.right),
+    };
+    let is_key = outer.contains_outer() && !outer.any_column_refs() && !inner.contains_outer();
+    (both.op == Operator::Eq && is_key).then_some(inner)
+}
+
+/// DataFusion runs a subquery once for all outer rows, and applies the conditions that read them last. This
+/// refuses the steps whose result changes by that.
+fn check_correlation(node: &LogicalPlan) -> Result<()> {
+    // It has a row even without input.
+    let is_total = |step: &LogicalPlan| matches!(step, LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && reads_outer_row(step));
+    let is_no_key = |step: &LogicalPlan| {
+        matches!(step, LogicalPlan::Filter(filter) if split_conjunction(&filter.predicate)
+            .into_iter()
+            .any(|it| it.contains_outer() && inner_operand(&mut it.clone()).is_none()))
+    };
+    let has_total = || node.inputs().into_iter().any(|input| has_step(input, &is_total));
+    let step = match node {
+        LogicalPlan::Window(step) if reads_outer_row(&step.input) => "a window function",
+        LogicalPlan::Aggregate(step)
+            if matches!(step.group_expr[..], [Expr::GroupingSet(_)]) && reads_outer_row(node) =>
+        {
+            "ROLLUP, CUBE or GROUPING SETS"
+        }
+        LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(Distinct::On(_))
+            if has_step(node, &is_no_key) =>
+        {
+            return refuse(
+                "an aggregate that is tied to the outer row by more than `inner = outer`. Use a join",
+            );
+        }
+        LogicalPlan::Distinct(_) if has_step(node, &is_no_key) => "DISTINCT",
+        LogicalPlan::Join(step)
+            if step.join_type != JoinType::Inner
+                && (step.join_type != JoinType::Right && reads_outer_row(&step.right)
+                    || step.join_type != JoinType::Left && reads_outer_row(&step.left)) =>
+        {
+            "an outer join, INTERSECT or EXCEPT"
+        }
+        LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
+            if has_total() =>
+        {
+            "a second aggregate, DISTINCT or a join"
+        }
+        LogicalPlan::Filter(_) if has_total() => "HAVING without GROUP BY",
+        LogicalPlan::Projection(step)
+            if !step.expr.iter().all(Expr::any_column_refs) && has_total() =>
+        {
+            "a constant beside an aggregate"
+        }
+        _ => return Ok(()),
+    };
+    refuse(&format!("{step} over these rows, which depend on the outer row. Use a join"))
 }
 
 /// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has none,

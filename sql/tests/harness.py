@@ -105,6 +105,22 @@ class Case(unittest.TestCase):
     def setUpClass(cls):
         cls.it = cls.enterClassContext(cls.kind(cls.count))
 
+    def assert_as_postgresql(self, queries):
+        """Each query has its parameters. They and the results travel as text, and in binary."""
+        with postgres() as peer, self.it.connect() as own:
+            for rest, *values in queries:
+                expected = peer.execute(f"SELECT {rest}", values).fetchall()
+                for form in "tb":
+                    with self.subTest(rest, values=values, form=form):
+                        query = f"SELECT {rest}".replace("%s", f"%{form}")
+                        self.assertEqual(own.execute(query, values, binary=form == "b").fetchall(), expected)
+
+    def assert_refused(self, reason, queries):
+        with self.it.connect() as own:
+            for rest, *values in queries:
+                with self.subTest(rest), self.assertRaisesRegex(psycopg.Error, reason):
+                    own.execute(f"SELECT {rest}", values)
+
 
 @contextmanager
 def postgres():

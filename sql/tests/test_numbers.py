@@ -9,22 +9,6 @@ from harness import Case, postgres
 
 
 class Numbers(Case):
-    def assert_as_postgresql(self, queries):
-        """Each query has its parameters. They and the results travel as text, and in binary."""
-        with postgres() as peer, self.it.connect() as own:
-            for rest, *values in queries:
-                expected = peer.execute(f"SELECT {rest}", values).fetchall()
-                for form in "tb":
-                    with self.subTest(rest, values=values, form=form):
-                        query = f"SELECT {rest}".replace("%s", f"%{form}")
-                        self.assertEqual(own.execute(query, values, binary=form == "b").fetchall(), expected)
-
-    def assert_refused(self, reason, queries):
-        with self.it.connect() as own:
-            for rest, *values in queries:
-                with self.subTest(rest), self.assertRaisesRegex(psycopg.Error, reason):
-                    own.execute(f"SELECT {rest}", values)
-
     def test_no_digit_of_a_large_number_is_lost(self):
         field = """'{"a": {"b": 9223372036854775808, "c": 7.0, "d": null}}'::json->'a'"""
         exact = [
@@ -206,27 +190,17 @@ class Numbers(Case):
         values = ["factorial(n) / 4", "factorial(n) * 0.1", "factorial(5) / (factorial(n) * 8)", "factorial(n + 17) + 0.5"]
         self.assert_as_postgresql([(f"{value} FROM generate_series(2, 3) s(n) ORDER BY n",) for value in values])
 
-    def test_a_key_of_a_sort_may_be_any_expression(self):
-        rows = "(SELECT * FROM generate_series(1, 3) UNION ALL SELECT * FROM generate_series(4, 5)) s(n)"
-        queries = [
-            f"n FROM {rows} ORDER BY #, n", f"array_agg(n ORDER BY #, n) FROM {rows}", f"cardinality(array_agg(DISTINCT # ORDER BY #)) FROM {rows}",
-            f"rank() OVER (ORDER BY #), count(*) OVER (PARTITION BY #) FROM {rows} ORDER BY n",
-        ]
-        keys = ["abs(n - 3)", "sqrt(n + 1)", "acos(n / 9.0)", "exp(n / 2.0)", "n / 2.0 > 1"]
-        self.assert_as_postgresql([(query.replace("#", key),) for query in queries for key in keys])
-
     def test_a_literal_does_not_round_the_bigint_beside_it(self):
         queries = ["# EXCEPT SELECT 0.5", "0.5 UNION ALL SELECT #", "* FROM (VALUES (#), (0.5)) v", "coalesce(#, 0.5)", "greatest(0.5, #)"]
+        queries += ["coalesce(#, coalesce(1, 0.5))", "CASE # WHEN 0.5 THEN 1 ELSE 2 END", "1 FROM (SELECT # AS n) t WHERE n IN (SELECT 0.5)"]
         self.assert_as_postgresql([(query.replace("#", str(2**53)),) for query in queries])
         self.assert_refused("does not fit", [(query.replace("#", str(it)),) for query in queries for it in [2**53 + 1, 2**63 - 1]])
+        self.assert_as_postgresql([(f"{2**53 + 1} {test}",) for test in [f"IN ({2**53}, 0.5)", f"BETWEEN 0.5 AND {2**53}"]])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"
         with self.it.connect() as own:
             self.assertEqual(own.execute(query, ["1", "2", "2"]).fetchall(), [(Decimal("3.8"),), (Decimal("5"),)])
-
-    def test_distinct_rows_sort_by_their_expression(self):
-        self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
 
     def test_zero_and_nan_have_no_sign(self):
         tests = ["CASE z WHEN 0 THEN 1 END", "z IN (0, 1, 2, 3, 4)", "nullif(z, 0)", "z = ANY(array[0, 1]::float[])", "0 = ANY(array[z]::float[])"]

@@ -8,6 +8,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 
 use super::Rewritten;
+use super::mixed::is_wide;
 use crate::numeric;
 
 /// The operands that get a common type.
@@ -47,6 +48,7 @@ pub(super) fn leaves<'e>(value: &'e mut Expr, found: &mut Vec<&'e mut Expr>) {
 
 /// Runs before all other rules for expressions, so that they see the types that result.
 pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    let compares_bigints = compares_bigints(&mut expression, inputs);
     let mut values = Vec::new();
     operands(&mut expression).into_iter().for_each(|inner| leaves(inner, &mut values));
     let is_float = |value: &Expr| matches!(value.as_literal(), Some(ScalarValue::Float64(_)));
@@ -56,7 +58,8 @@ pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritte
             && call.args.iter().all(|it| it.get_type(inputs).is_ok_and(|of| of.is_integer())))
     };
     if !values.iter().any(|value| is_float(value))
-        || !(has(&values, DataType::is_decimal, inputs)?
+        || !(compares_bigints
+            || has(&values, DataType::is_decimal, inputs)?
             || values
                 .iter()
                 .any(|value| value.exists(|it| Ok(is_rounded_integer(it))).unwrap_or(false)))
@@ -73,6 +76,13 @@ pub(super) fn read_literals(mut expression: Expr, inputs: &DFSchema) -> Rewritte
         }
     }
     Ok(Transformed::yes(expression))
+}
+
+/// Whether a float among the operands would round two `bigint` values that are compared with each other.
+fn compares_bigints(test: &mut Expr, inputs: &DFSchema) -> bool {
+    let is_bigint = |value: &&mut Expr| value.get_type(inputs).is_ok_and(|of| is_wide(&of));
+    matches!(test, Expr::Between(_) | Expr::InList(_))
+        && operands(test).into_iter().filter(is_bigint).count() > 1
 }
 
 /// Casts the numerics beside a float.

@@ -102,7 +102,8 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     let has_changed = match &mut expression {
         Expr::Case(Case { expr: Some(value), when_then_expr, .. }) => {
             let keys = when_then_expr.iter_mut().map(|(key, _)| &mut **key);
-            unify(keys.chain([&mut **value]).collect(), inputs)?
+            let mut all: Vec<_> = keys.chain([&mut **value]).collect();
+            unify(all.iter_mut().map(|it| &mut **it).collect(), inputs)? | keep_digits(all, inputs)?
         }
         // A second cast tells `1::float` from a 1 that DataFusion casts later.
         Expr::Cast(it)
@@ -122,6 +123,13 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             test.subquery = cast_subquery(test.subquery.clone(), &DataType::Float64)?;
             true
         }
+        Expr::InSubquery(test)
+            if *type_at(&test.subquery.subquery, 0) == DataType::Float64
+                && is_wide(&test.expr.get_type(inputs)?) =>
+        {
+            *test.expr = fitting(std::mem::take(&mut test.expr), &DataType::Float64)?;
+            true
+        }
         _ => false,
     };
     let is_choice = matches!(expression, Expr::Case(_) | Expr::ScalarFunction(_));
@@ -132,11 +140,13 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
 /// Lets a `bigint` fail where only the literals beside it would round it; whether there is one.
 fn keep_digits(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
     let (mut has_literal, mut has_changed) = (false, false);
-    for value in &values {
-        if is_float(value, inputs, None)? {
-            return Ok(false);
+    for value in &mut values {
+        if value.get_type(inputs)?.is_floating() {
+            if reals::has_float(value, inputs)? {
+                return Ok(false);
+            }
+            has_literal = true;
         }
-        has_literal |= value.get_type(inputs)? == DataType::Float64;
     }
     for value in values.iter_mut().filter(|_| has_literal) {
         if is_wide(&value.get_type(inputs)?) {
@@ -147,7 +157,7 @@ fn keep_digits(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
     Ok(has_changed)
 }
 
-fn is_wide(of: &DataType) -> bool {
+pub(super) fn is_wide(of: &DataType) -> bool {
     matches!(of, DataType::Int64 | DataType::UInt64)
 }
 

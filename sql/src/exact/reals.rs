@@ -94,7 +94,7 @@ pub(super) fn narrow(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bo
 }
 
 /// Whether a value is computed or chosen from a float that is no literal.
-fn has_float(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
+pub(super) fn has_float(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
     let mut found = Vec::new();
     leaves(value, &mut found);
     found.into_iter().try_fold(false, |has, it| Ok(has || is_float(it, inputs, None)?))

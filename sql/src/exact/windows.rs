@@ -32,8 +32,22 @@ pub(super) fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     };
     match matches!(node, LogicalPlan::Window(_)) && has(&node, has_distance)? {
         true => rewrite(node, widen_order),
+        false if matches!(node, LogicalPlan::Window(_)) => rewrite(node, count_durations),
         false => Ok(Transformed::no(node)),
     }
+}
+
+/// DataFusion has no frame for the difference of two times.
+fn count_durations(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    let mut has_changed = false;
+    if let Expr::WindowFunction(call) = &mut expression {
+        for key in &mut call.params.order_by {
+            if matches!(key.expr.get_type(inputs)?, DataType::Duration(_)) {
+                (key.expr, has_changed) = (cast(key.expr.clone(), DataType::Int64), true);
+            }
+        }
+    }
+    Ok(Transformed::new_transformed(expression, has_changed))
 }
 
 /// A bound of a date would lose its hours, and a bound that overflows would take in the rows with `NULL`.

@@ -1,0 +1,119 @@
+//! The keys of `ORDER BY`.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use datafusion::sql::sqlparser::ast::{
+    Distinct, Expr, Ident, OrderBy, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Value,
+    visit_expressions,
+};
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+
+/// Removes the parentheses of `(SELECT ..) ORDER BY ..`, whose keys read the same rows as the `SELECT`.
+pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
+    while let SetExpr::Query(inner) = &mut *query.body
+        && query.order_by.is_some()
+    {
+        let is_plain =
+            matches!(**inner, Query { order_by: None, limit_clause: None, fetch: None, .. });
+        if !is_plain || !inner.locks.is_empty() || query.with.is_some() && inner.with.is_some() {
+            return Break("ORDER BY after these parentheses. Write SELECT * FROM (..) ORDER BY");
+        }
+        query.with = query.with.take().or(inner.with.take());
+        query.body = inner.body.clone();
+    }
+    Continue(())
+}
+
+/// Writes `ORDER BY 1` for an expression of `SELECT DISTINCT`. DataFusion does not find it under a column's name.
+pub(super) fn number_sort_keys(query: &mut Query) {
+    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
+        (&*query.body, &mut query.order_by)
+    else {
+        return;
+    };
+    // A wildcard ends the known positions.
+    let columns = select.projection.iter().map_while(|item| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    });
+    for key in keys.iter_mut().filter(|_| select.distinct == Some(Distinct::Distinct)) {
+        // A name or a number means a column of the result.
+        if !matches!(key.expr, Expr::Identifier(_) | Expr::Value(_) | Expr::Nested(_))
+            && let Some(at) = columns.clone().position(|it| *it == key.expr)
+        {
+            key.expr = Expr::value(Value::Number((at + 1).to_string(), false));
+        }
+    }
+}
+
+/// In PostgreSQL only a plain name means a column of the result. DataFusion prefers those within expressions too,
+/// as in `SELECT -a AS a .. ORDER BY a + 1`. So such a key becomes a column, which an outer query leaves out.
+pub(super) fn select_hidden_keys(query: &mut Query) -> ControlFlow<&'static str> {
+    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
+        (&mut *query.body, &mut query.order_by)
+    else {
+        return Continue(());
+    };
+    let aliases: Vec<_> = select.projection.iter().filter_map(new_name).collect();
+    let mut hidden = Vec::new();
+    for key in keys.iter_mut().map(|key| &mut key.expr).filter(|key| reads_any(key, &aliases)) {
+        if select.distinct == Some(Distinct::Distinct) {
+            return Break("this ORDER BY with DISTINCT. Sort by the name of a result column");
+        }
+        let alias = Ident::with_quote('"', format!("sort key {}", hidden.len()));
+        let expr = std::mem::replace(key, Expr::Identifier(alias.clone()));
+        hidden.push(alias.to_string());
+        select.projection.push(SelectItem::ExprWithAlias { expr, alias });
+    }
+    if hidden.is_empty() {
+        return Continue(());
+    }
+    let text = format!("SELECT * EXCEPT ({}) FROM (SELECT 1)", hidden.join(", "));
+    enclose(query, &text)
+        .map_or(Break("this ORDER BY. Give the result columns other names"), Continue)
+}
+
+/// Makes a query the only table of another.
+fn enclose(query: &mut Query, outer: &str) -> Option<()> {
+    let mut outer = Parser::new(&GenericDialect).try_with_sql(outer).ok()?.parse_query().ok()?;
+    let SetExpr::Select(select) = &mut *outer.body else { return None };
+    let TableFactor::Derived { subquery, .. } = &mut select.from.first_mut()?.relation else {
+        return None;
+    };
+    std::mem::swap(query, subquery);
+    *query = *outer;
+    Some(())
+}
+
+fn folded(name: &Ident) -> String {
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_lowercase() }
+}
+
+/// The name of a column, without its table.
+fn column(value: &Expr) -> Option<String> {
+    match value {
+        Expr::Identifier(name) => Some(folded(name)),
+        Expr::CompoundIdentifier(path) => path.last().map(folded),
+        _ => None,
+    }
+}
+
+/// The alias of a result column.
+fn new_name(item: &SelectItem) -> Option<String> {
+    let SelectItem::ExprWithAlias { alias, .. } = item else { return None };
+    Some(folded(alias))
+}
+
+/// Whether a key is more than a plain name, and has one of the names.
+fn reads_any(key: &Expr, names: &[String]) -> bool {
+    let search = |value: &Expr| match column(value).is_some_and(|name| names.contains(&name)) {
+        true => Break(()),
+        false => Continue(()),
+    };
+    match key {
+        Expr::Identifier(_) => false,
+        Expr::Nested(inner) => reads_any(inner, names),
+        other => visit_expressions(other, search).is_break(),
+    }
+}

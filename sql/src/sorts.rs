@@ -1,0 +1,111 @@
+//! Keeps each `ORDER BY`, `LIMIT` and `OFFSET` where the user wrote it, as PostgreSQL does.
+//!
+//! DataFusion drops a sort unless it knows that a later step needs the order, and it does not know that of
+//! `array_agg` or `row_number() OVER ()`. It also moves a later sort below an `OFFSET`, which then skips other rows.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{EquivalenceProperties, OrderingRequirements, PhysicalExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, Partitioning, PlanProperties,
+};
+
+use crate::source::Plan;
+
+/// Runs before DataFusion's rules, while each sort is still one that the user wrote.
+#[derive(Debug)]
+pub(crate) struct KeepSorts;
+
+impl PhysicalOptimizerRule for KeepSorts {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let enclose = |step: Plan| {
+            let order = step.downcast_ref::<SortExec>().map(|sort| sort.expr().clone().into());
+            Ok(match order.is_some() || step.is::<GlobalLimitExec>() {
+                true => Transformed::yes(Fence::plan(step, order)),
+                false => Transformed::no(step),
+            })
+        };
+        plan.map_children(|step| step.transform_up(enclose)).data()
+    }
+
+    fn name(&self) -> &str {
+        "KeepSorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Passes rows on. It requires their order and tells nothing about them, so no rule moves work across it.
+#[derive(Debug)]
+struct Fence {
+    input: Plan,
+    order: Option<OrderingRequirements>,
+    properties: Arc<PlanProperties>,
+}
+
+impl Fence {
+    fn plan(input: Plan, order: Option<OrderingRequirements>) -> Plan {
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(input.schema()),
+            Partitioning::UnknownPartitioning(1),
+            input.properties().emission_type,
+            input.properties().boundedness,
+        );
+        Arc::new(Self { input, order, properties: Arc::new(properties) })
+    }
+}
+
+impl DisplayAs for Fence {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for Fence {
+    fn name(&self) -> &str {
+        "Keep rows in order"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn required_input_distribution(&self) -> Vec<Distribution> {
+        vec![Distribution::SinglePartition]
+    }
+
+    fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
+        vec![self.order.clone()]
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut inputs: Vec<Plan>) -> Result<Plan> {
+        let Some(input) = inputs.pop() else { return internal_err!("no input") };
+        Ok(Self::plan(input, self.order.clone()))
+    }
+
+    fn execute(&self, part: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        self.input.execute(part, task)
+    }
+}

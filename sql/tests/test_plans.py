@@ -1,0 +1,67 @@
+"""Sorts and subqueries give the rows of PostgreSQL, or the query fails."""
+
+from harness import Case
+
+OUTER = "(VALUES (1), (2), (3)) o(x)"
+INNER = "(VALUES (1, 5), (2, 5), (2, 6), (4, 7)) i(b, e)"
+
+
+class Plans(Case):
+    def test_a_key_of_a_sort_may_be_any_expression(self):
+        rows = "(SELECT * FROM generate_series(1, 3) UNION ALL SELECT * FROM generate_series(4, 5)) s(n)"
+        queries = [
+            f"n FROM {rows} ORDER BY #, n", f"array_agg(n ORDER BY #, n) FROM {rows}", f"cardinality(array_agg(DISTINCT # ORDER BY #)) FROM {rows}",
+            f"rank() OVER (ORDER BY #), count(*) OVER (PARTITION BY #) FROM {rows} ORDER BY n",
+        ]
+        keys = ["abs(n - 3)", "sqrt(n + 1)", "acos(n / 9.0)", "exp(n / 2.0)", "n / 2.0 > 1"]
+        self.assert_as_postgresql([(query.replace("#", key),) for query in queries for key in keys])
+
+    def test_distinct_rows_sort_by_their_expression(self):
+        self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
+
+    def test_a_key_needs_no_column(self):
+        self.assert_as_postgresql([("row_number() OVER (ORDER BY random()) FROM generate_series(1, 3) ORDER BY 1",)])
+
+    def test_a_window_sorts_by_a_difference_of_times(self):
+        self.assert_as_postgresql([(f"rank() OVER (ORDER BY to_timestamp(e) - to_timestamp(b)) FROM {INNER} ORDER BY b, e",)])
+
+    def test_only_a_plain_name_in_order_by_means_a_result_column(self):
+        self.assert_as_postgresql([
+            *((f"-e AS e FROM {INNER} ORDER BY {key} LIMIT 2",) for key in ["e", "(e)", "e + 0", "abs(E)", "i.e", "1"]),
+            (f"b, sum(e) AS e FROM {INNER} GROUP BY b ORDER BY sum(e) DESC",), (f"DISTINCT -e AS e FROM {INNER} ORDER BY -e",),
+            (f"* FROM ((SELECT -e AS e FROM {INNER}) ORDER BY e + 0) s",), (f"-e AS e FROM {INNER} GROUP BY i.e ORDER BY 1 LIMIT 1",),
+        ])
+        self.assert_refused("parentheses", [(f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) ORDER BY e) s",)])
+        self.assert_refused("DISTINCT", [(f"DISTINCT -e AS e FROM {INNER} ORDER BY e + 0",)])
+
+    def test_a_subquery_keeps_its_order(self):
+        subqueries = [
+            f"* FROM {INNER} ORDER BY e DESC, b DESC", f"* FROM {INNER} ORDER BY e DESC, b DESC OFFSET 0", f"DISTINCT * FROM {INNER} ORDER BY e DESC, b",
+            f"DISTINCT ON (e) * FROM {INNER} ORDER BY e DESC, b", f"* FROM {INNER} UNION ALL SELECT 9, 6 ORDER BY e DESC, b",
+        ]
+        queries = [
+            "* FROM # LIMIT 2", "array_agg(b), string_agg(e::text, ',') FROM # WHERE b > 1", "unnest(array[b]) FROM # LIMIT 2",
+            "sum(b * n)::int FROM (SELECT b, row_number() OVER () AS n FROM #) t",
+        ]
+        self.assert_as_postgresql([(query.replace("#", f"(SELECT {it}) s"),) for query in queries for it in subqueries])
+
+    def test_a_later_sort_does_not_change_the_rows_of_a_subquery(self):
+        limits = ["", "OFFSET 1", "LIMIT 2 OFFSET 1", "LIMIT 3"]
+        sorts = ["ORDER BY e, b", "ORDER BY e DESC, b, e + b", "WHERE b < 4 ORDER BY e DESC, b LIMIT 2"]
+        self.assert_as_postgresql([(f"* FROM (SELECT * FROM {INNER} ORDER BY e DESC, b {limit}) s {sort}",) for limit in limits for sort in sorts])
+
+    def test_an_aggregate_has_one_row_for_each_outer_row(self):
+        keys = ["e / 3 = x", "to_timestamp(b * 86400 + e)::date = to_timestamp(x * 86400)::date", "t::date = to_timestamp(x * 86400)::date"]
+        rows = f"(SELECT *, to_timestamp(b * 86400 + e) AS t FROM {INNER}) j"
+        queries = [f"x, (SELECT count(*) FROM {rows} WHERE #) FROM {OUTER}", f"* FROM {OUTER}, LATERAL (SELECT sum(e) FROM {rows} WHERE #) s"]
+        self.assert_as_postgresql([(f"{query.replace('#', key)} ORDER BY x",) for query in queries for key in keys])
+
+    def test_a_step_that_would_see_the_rows_of_all_outer_rows_is_refused(self):
+        rows = f"FROM {INNER} WHERE b = x"
+        subqueries = [
+            f"count(*) OVER () {rows}", f"count(*) {rows} GROUP BY ROLLUP(e)", f"DISTINCT count(*) {rows}", f"DISTINCT e FROM {INNER} WHERE b >= x",
+            f"count(*) FROM (VALUES (5), (9)) w(f) LEFT JOIN (SELECT * {rows}) u ON e = f", f"count(*) FROM {INNER} WHERE b > x",
+            f"count(*) {rows} HAVING count(*) > 1", f"count(*) {rows} HAVING count(*) = x", f"'total', count(*) {rows}",
+        ]
+        self.assert_refused("outer row", [(f"* FROM {OUTER}, LATERAL (SELECT {it}) s",) for it in subqueries])
+        self.assert_as_postgresql([(f"x, e, count(*) OVER () FROM {OUTER} LEFT JOIN LATERAL (SELECT e {rows}) s ON true ORDER BY 1, 2",)])

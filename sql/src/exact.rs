@@ -2,6 +2,7 @@
 //!
 //! Invariant: each column keeps its name, by which later steps find it.
 
+mod absent;
 mod aggregates;
 mod branches;
 mod casts;
@@ -67,13 +68,15 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| casts::prepare(it, inputs))?
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
-            .transform_data(|it| quotients::prepare(it, inputs))
+            .transform_data(|it| quotients::prepare(it, inputs))?
+            .transform_data(|it| Ok(absent::prepare(it)))
     };
     let node = rewrite(node, |it, inputs| {
         casts::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
     })?
     .data;
     let node = mixed::prepare_step(rewrite(node, all)?.data)?;
+    let node = absent::prepare_step(node)?.data;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
 }
 

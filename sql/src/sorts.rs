@@ -15,6 +15,7 @@ use datafusion::physical_expr::{EquivalenceProperties, OrderingRequirements, Phy
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, Partitioning, PlanProperties,
 };
@@ -29,7 +30,8 @@ impl PhysicalOptimizerRule for KeepSorts {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
         let enclose = |step: Plan| {
             let order = step.downcast_ref::<SortExec>().map(|sort| sort.expr().clone().into());
-            Ok(match order.is_some() || step.is::<GlobalLimitExec>() {
+            // DataFusion may reject its own plan if it sorts the parts of a union one by one.
+            Ok(match order.is_some() || step.is::<GlobalLimitExec>() || step.is::<UnionExec>() {
                 true => Transformed::yes(Fence::plan(step, order)),
                 false => Transformed::no(step),
             })

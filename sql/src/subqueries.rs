@@ -26,6 +26,14 @@ pub(crate) fn reads_outer_row(plan: &LogicalPlan) -> bool {
     has_step(plan, &LogicalPlan::contains_outer_reference)
 }
 
+/// Whether an aggregate without `GROUP BY` reads the outer row. It has a row even without input.
+pub(crate) fn has_total(plan: &LogicalPlan) -> bool {
+    has_step(
+        plan,
+        &|step| matches!(step, LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && reads_outer_row(step)),
+    )
+}
+
 /// The side of `inner = outer` that reads the subquery's rows.
 pub(crate) fn inner_operand(condition: &mut Expr) -> Option<&mut Expr> {
     let Expr::BinaryExpr(both) = condition else { return None };
@@ -40,14 +48,12 @@ pub(crate) fn inner_operand(condition: &mut Expr) -> Option<&mut Expr> {
 /// DataFusion runs a subquery once for all outer rows, and applies the conditions that read them last. This
 /// refuses the steps whose result changes by that.
 fn check_correlation(node: &LogicalPlan) -> Result<()> {
-    // It has a row even without input.
-    let is_total = |step: &LogicalPlan| matches!(step, LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && reads_outer_row(step));
     let is_no_key = |step: &LogicalPlan| {
         matches!(step, LogicalPlan::Filter(filter) if split_conjunction(&filter.predicate)
             .into_iter()
             .any(|it| it.contains_outer() && inner_operand(&mut it.clone()).is_none()))
     };
-    let has_total = || node.inputs().into_iter().any(|input| has_step(input, &is_total));
+    let follows_total = || node.inputs().into_iter().any(has_total);
     let step = match node {
         LogicalPlan::Window(step) if reads_outer_row(&step.input) => "a window function",
         LogicalPlan::Aggregate(step)
@@ -71,16 +77,11 @@ fn check_correlation(node: &LogicalPlan) -> Result<()> {
             "an outer join, INTERSECT or EXCEPT"
         }
         LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
-            if has_total() =>
+            if follows_total() =>
         {
             "a second aggregate, DISTINCT or a join"
         }
-        LogicalPlan::Filter(_) if has_total() => "HAVING without GROUP BY",
-        LogicalPlan::Projection(step)
-            if !step.expr.iter().all(Expr::any_column_refs) && has_total() =>
-        {
-            "a constant beside an aggregate"
-        }
+        LogicalPlan::Filter(_) if follows_total() => "HAVING without GROUP BY",
         _ => return Ok(()),
     };
     refuse(&format!("{step} over these rows, which depend on the outer row. Use a join"))

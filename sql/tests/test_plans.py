@@ -29,9 +29,10 @@ class Plans(Case):
         self.assert_as_postgresql([
             *((f"-e AS e FROM {INNER} ORDER BY {key} LIMIT 2",) for key in ["e", "(e)", "e + 0", "abs(E)", "i.e", "1"]),
             (f"b, sum(e) AS e FROM {INNER} GROUP BY b ORDER BY sum(e) DESC",), (f"DISTINCT -e AS e FROM {INNER} ORDER BY -e",),
-            (f"* FROM ((SELECT -e AS e FROM {INNER}) ORDER BY e + 0) s",), (f"-e AS e FROM {INNER} GROUP BY i.e ORDER BY 1 LIMIT 1",),
+            (f"* FROM ((SELECT -e AS e FROM {INNER}) ORDER BY e + 0) s",), (f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) ORDER BY e) s",),
+            (f"-e AS e FROM {INNER} GROUP BY i.e ORDER BY 1 LIMIT 1",),
         ])
-        self.assert_refused("parentheses", [(f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) ORDER BY e) s",)])
+        self.assert_refused("parentheses", [(f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) OFFSET 1) s",)])
         self.assert_refused("DISTINCT", [(f"DISTINCT -e AS e FROM {INNER} ORDER BY e + 0",)])
 
     def test_a_subquery_keeps_its_order(self):
@@ -56,12 +57,23 @@ class Plans(Case):
         queries = [f"x, (SELECT count(*) FROM {rows} WHERE #) FROM {OUTER}", f"* FROM {OUTER}, LATERAL (SELECT sum(e) FROM {rows} WHERE #) s"]
         self.assert_as_postgresql([(f"{query.replace('#', key)} ORDER BY x",) for query in queries for key in keys])
 
+    def test_a_subquery_without_rows_is_null_and_its_aggregate_has_a_row(self):
+        rows = f"FROM {INNER} WHERE b = x"
+        values = ["(SELECT 1 WHERE false)", "(SELECT 1 WHERE false) IS NULL", f"coalesce((SELECT count(*) {rows} GROUP BY b), 0)"]
+        values += [f"(SELECT {it} {rows})" for it in ["coalesce(5, max(b))", "count(*) IS NULL", "count(*) > 0 OR true", "max(b)"]]
+        self.assert_as_postgresql([(f"{value} FROM {OUTER} ORDER BY x",) for value in values])
+        self.assert_as_postgresql([(f"* FROM {OUTER}, LATERAL (SELECT 'total' AS t, count(*) {rows}) s ORDER BY x",)])
+
+    def test_a_union_sorts_by_a_column_that_it_repeats(self):
+        rows = f"FROM (SELECT x, x AS y FROM {OUTER}) w"
+        self.assert_as_postgresql([(f"x, y {rows} UNION ALL SELECT y, x {rows} ORDER BY y, x",)])
+
     def test_a_step_that_would_see_the_rows_of_all_outer_rows_is_refused(self):
         rows = f"FROM {INNER} WHERE b = x"
         subqueries = [
             f"count(*) OVER () {rows}", f"count(*) {rows} GROUP BY ROLLUP(e)", f"DISTINCT count(*) {rows}", f"DISTINCT e FROM {INNER} WHERE b >= x",
             f"count(*) FROM (VALUES (5), (9)) w(f) LEFT JOIN (SELECT * {rows}) u ON e = f", f"count(*) FROM {INNER} WHERE b > x",
-            f"count(*) {rows} HAVING count(*) > 1", f"count(*) {rows} HAVING count(*) = x", f"'total', count(*) {rows}",
+            f"count(*) {rows} HAVING count(*) > 1", f"count(*) {rows} HAVING count(*) = x",
         ]
         self.assert_refused("outer row", [(f"* FROM {OUTER}, LATERAL (SELECT {it}) s",) for it in subqueries])
         self.assert_as_postgresql([(f"x, e, count(*) OVER () FROM {OUTER} LEFT JOIN LATERAL (SELECT e {rows}) s ON true ORDER BY 1, 2",)])

@@ -59,6 +59,8 @@ pub(super) enum Check {
     Opaque,
     /// Passes a condition on, and keeps the optimiser from merging it with another.
     Unmerged,
+    /// Passes a value on, and says that it may be `NULL`.
+    Nullable,
     /// Removes the sign of zero and NaN, also in a list.
     Unsigned,
     /// Passes a value on, unless it is NaN or too large for statistics.
@@ -66,7 +68,7 @@ pub(super) enum Check {
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -82,6 +84,7 @@ impl Check {
         Self::Nanoseconds,
         Self::Opaque,
         Self::Unmerged,
+        Self::Nullable,
         Self::Unsigned,
         Self::Finite,
     ];
@@ -103,6 +106,7 @@ impl Check {
             Self::Length => "checked_length",
             Self::Opaque => "opaque",
             Self::Unmerged => UNMERGED,
+            Self::Nullable => "nullable",
             Self::Unsigned => "unsigned_zero",
             Self::Finite => "checked_finite",
         }
@@ -159,7 +163,7 @@ impl ScalarUDFImpl for Checked {
         let Some(first) = call.arg_fields.first() else { return internal_err!("no operand") };
         let is_nullable = match self.0 {
             Check::Fits => first.is_nullable(),
-            Check::Unknown => true,
+            Check::Unknown | Check::Nullable => true,
             _ => call.arg_fields.iter().any(|field| field.is_nullable()),
         };
         let of = match self.0 {
@@ -184,7 +188,7 @@ impl ScalarUDFImpl for Checked {
             (Check::Digits, [value]) => unary(value, kernels::check_digits),
             (Check::Unsigned, [value]) => unary(value, signs::unsign),
             (Check::Days, [value]) => unary(value, kernels::split_days),
-            (Check::Opaque | Check::Unmerged, [value, ..]) => Ok(value.clone()),
+            (Check::Opaque | Check::Unmerged | Check::Nullable, [value, ..]) => Ok(value.clone()),
             (Check::Plain, [value]) => unary(value, kernels::plain),
             (Check::Length, [value]) => unary(value, kernels::normalize),
             (Check::Years, [value]) => unary(value, kernels::years_as_days),

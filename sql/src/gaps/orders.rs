@@ -9,17 +9,24 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
-/// Removes the parentheses of `(SELECT ..) ORDER BY ..`, whose keys read the same rows as the `SELECT`.
+/// Removes the parentheses of `(SELECT ..) ORDER BY .. LIMIT ..`. As in PostgreSQL, the clauses within and after
+/// them belong to one query.
 pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
-    while let SetExpr::Query(inner) = &mut *query.body
-        && query.order_by.is_some()
-    {
-        let is_plain =
-            matches!(**inner, Query { order_by: None, limit_clause: None, fetch: None, .. });
-        if !is_plain || !inner.locks.is_empty() || query.with.is_some() && inner.with.is_some() {
-            return Break("ORDER BY after these parentheses. Write SELECT * FROM (..) ORDER BY");
+    fn merge<T>(outer: &mut Option<T>, inner: &mut Option<T>) -> ControlFlow<&'static str> {
+        if outer.is_some() && inner.is_some() {
+            return Break("the same clause within and after parentheses. Write SELECT * FROM (..)");
         }
-        query.with = query.with.take().or(inner.with.take());
+        *outer = outer.take().or(inner.take());
+        Continue(())
+    }
+    while let SetExpr::Query(inner) = &mut *query.body
+        && (query.order_by.is_some() || query.limit_clause.is_some())
+    {
+        merge(&mut query.with, &mut inner.with)?;
+        merge(&mut query.order_by, &mut inner.order_by)?;
+        merge(&mut query.limit_clause, &mut inner.limit_clause)?;
+        merge(&mut query.fetch, &mut inner.fetch)?;
+        query.locks.append(&mut inner.locks);
         query.body = inner.body.clone();
     }
     Continue(())

@@ -1,0 +1,34 @@
+//! The value of a subquery that finds no rows.
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+
+use super::Rewritten;
+use super::functions::Check;
+use crate::subqueries::has_total;
+
+/// DataFusion takes `(SELECT 1 WHERE ..)` for a value that is never `NULL`.
+pub(super) fn prepare(expression: Expr) -> Transformed<Expr> {
+    match expression {
+        Expr::ScalarSubquery(_) => Transformed::yes(Check::Nullable.of([expression])),
+        other => Transformed::no(other),
+    }
+}
+
+/// For an outer row without a match, DataFusion computes only the columns that read the aggregate. So each one
+/// must, even if it turns out to be constant.
+pub(super) fn prepare_step(node: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let aggregate = match &node {
+        LogicalPlan::Projection(step) if has_total(&step.input) => {
+            step.input.schema().iter().next()
+        }
+        _ => None,
+    };
+    let Some(aggregate) = aggregate.map(Expr::from) else { return Ok(Transformed::no(node)) };
+    let names = NamePreserver::new(&node);
+    node.map_expressions(|value| {
+        let name = names.save(&value);
+        Ok(Transformed::yes(name.restore(Check::Opaque.of([value.unalias(), aggregate.clone()]))))
+    })
+}

@@ -2,7 +2,6 @@
 //!
 //! Invariant: each column keeps its name, by which later steps find it.
 
-mod absent;
 mod aggregates;
 mod branches;
 mod casts;
@@ -13,6 +12,7 @@ mod kernels;
 mod keys;
 mod lists;
 mod mixed;
+mod nulls;
 mod parameters;
 mod quotients;
 mod reals;
@@ -69,14 +69,14 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
             .transform_data(|it| quotients::prepare(it, inputs))?
-            .transform_data(|it| Ok(absent::prepare(it)))
+            .transform_data(nulls::prepare)
     };
     let node = rewrite(node, |it, inputs| {
         casts::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
     })?
     .data;
     let node = mixed::prepare_step(rewrite(node, all)?.data)?;
-    let node = absent::prepare_step(node)?.data;
+    let node = nulls::prepare_step(node)?.data;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
 }
 
@@ -86,6 +86,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let values = |expression, inputs: &DFSchema| {
         quotients::check(expression, inputs)?
             .transform_data(|it| check(it, inputs))?
+            .transform_data(lists::keep_variable)?
             .transform_data(lists::keep_apart)
     };
     node.transform_data(|node| rewrite(node, values))?

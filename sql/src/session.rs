@@ -46,6 +46,8 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     options.explain.physical_plan_only = true;
     options.sql_parser.map_string_types_to_utf8view = false;
     options.sql_parser.enable_subquery_sort_elimination = false;
+    // Its two plans disagree on whether `x IS TRUE` may be NULL.
+    options.execution.skip_physical_aggregate_schema_check = true;
     // It takes `lower(k) AS k` for the column `k`.
     options.optimizer.enable_topk_aggregation = false;
     let runtime = RuntimeEnvBuilder::new()

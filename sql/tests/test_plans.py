@@ -32,7 +32,7 @@ class Plans(Case):
             (f"* FROM ((SELECT -e AS e FROM {INNER}) ORDER BY e + 0) s",), (f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) ORDER BY e) s",),
             (f"-e AS e FROM {INNER} GROUP BY i.e ORDER BY 1 LIMIT 1",),
         ])
-        self.assert_refused("parentheses", [(f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) OFFSET 1) s",)])
+        self.assert_refused("parenthesis", [(f"* FROM ((SELECT -e AS e FROM {INNER} LIMIT 2) OFFSET 1) s",)])
         self.assert_refused("DISTINCT", [(f"DISTINCT -e AS e FROM {INNER} ORDER BY e + 0",)])
 
     def test_a_subquery_keeps_its_order(self):
@@ -63,6 +63,17 @@ class Plans(Case):
         values += [f"(SELECT {it} {rows})" for it in ["coalesce(5, max(b))", "count(*) IS NULL", "count(*) > 0 OR true", "max(b)"]]
         self.assert_as_postgresql([(f"{value} FROM {OUTER} ORDER BY x",) for value in values])
         self.assert_as_postgresql([(f"* FROM {OUTER}, LATERAL (SELECT 'total' AS t, count(*) {rows}) s ORDER BY x",)])
+
+    def test_the_optimiser_keeps_null(self):
+        rows = "FROM (VALUES (1, 'a', 3), (2, NULL, NULL)) v(k, s, n), (SELECT '.*' AS p) w"
+        values = ["s ~ '.*'", "s ~* p", "s ~ ('.' || '*')", "regexp_like(s, '.*')", "n # n", "(n # k) # n", "n # (k # n)"]
+        self.assert_as_postgresql([(f"{value} {rows} ORDER BY k",) for value in values])
+        self.assert_as_postgresql([(f"r, count(*) FROM (SELECT (n > 0) IS TRUE AS r {rows}) u GROUP BY r ORDER BY r",)])
+
+    def test_an_item_of_a_list_is_computed_for_each_row(self):
+        tests = ["x + 0 IN (CASE WHEN x = 1 THEN 1 END, 2)", "x + 0 IN (c, 7, 8, 9)", "x + 0 = ANY(a)"]
+        rows = f"(SELECT x, CASE WHEN x = 1 THEN 1 ELSE 0 END AS c, array[CASE WHEN x = 1 THEN 1 ELSE 0 END, 2] AS a FROM {OUTER}) s"
+        self.assert_as_postgresql([(f"{query} ORDER BY x",) for test in tests for query in [f"{test} FROM {rows}", f"x FROM {rows} WHERE {test}"]])
 
     def test_a_union_sorts_by_a_column_that_it_repeats(self):
         rows = f"FROM (SELECT x, x AS y FROM {OUTER}) w"

@@ -56,6 +56,20 @@ fn search((list, element): (&Expr, &DataType), (value, of): (&Expr, &DataType)) 
     array_has(if needs_texts { texts() } else { list.clone() }, value.clone())
 }
 
+/// `IN` takes an item for a constant if it gives a single value for no rows, as a `CASE` does. A check gives none.
+pub(super) fn keep_variable(mut expression: Expr) -> Rewritten<Expr> {
+    let items = match &mut expression {
+        Expr::InList(test) => &mut test.list,
+        // The optimiser makes an `IN` of its search.
+        Expr::ScalarFunction(call) if call.name() == "make_array" => &mut call.args,
+        _ => return Ok(Transformed::no(expression)),
+    };
+    for item in items.iter_mut().filter(|it| it.any_column_refs()) {
+        *item = Check::Digits.of([std::mem::take(item)]);
+    }
+    Ok(Transformed::yes(expression))
+}
+
 /// The optimiser intersects two lists for the same value by the texts of their items, and forgets `NULL`. It
 /// also makes such lists from arrays, and from `x = 1 OR x = 2`.
 pub(super) fn keep_apart(mut expression: Expr) -> Rewritten<Expr> {

@@ -14,7 +14,9 @@ use datafusion::sql::sqlparser::parser::Parser;
 pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
     fn merge<T>(outer: &mut Option<T>, inner: &mut Option<T>) -> ControlFlow<&'static str> {
         if outer.is_some() && inner.is_some() {
-            return Break("the same clause within and after parentheses. Write SELECT * FROM (..)");
+            return Break(
+                "WITH, ORDER BY or limits on both sides of a parenthesis. Write them in one place",
+            );
         }
         *outer = outer.take().or(inner.take());
         Continue(())

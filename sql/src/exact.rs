@@ -14,6 +14,7 @@ mod lists;
 mod mixed;
 mod nulls;
 mod parameters;
+mod patterns;
 mod quotients;
 mod reals;
 mod signs;
@@ -47,6 +48,7 @@ type Rewritten<T> = Result<Transformed<T>>;
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) {
     Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
+    patterns::functions().into_iter().for_each(|function| context.register_udf(function));
     aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
 }
 
@@ -69,6 +71,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
             .transform_data(|it| quotients::prepare(it, inputs))?
+            .transform_data(|it| Ok(patterns::prepare(it)))?
             .transform_data(nulls::prepare)
     };
     let node = rewrite(node, |it, inputs| {

@@ -67,13 +67,28 @@ class Plans(Case):
     def test_the_optimiser_keeps_null(self):
         rows = "FROM (VALUES (1, 'a', 3), (2, NULL, NULL)) v(k, s, n), (SELECT '.*' AS p) w"
         values = ["s ~ '.*'", "s ~* p", "s ~ ('.' || '*')", "regexp_like(s, '.*')", "n # n", "(n # k) # n", "n # (k # n)"]
+        values += ["regexp_like(s, 'a', NULL)", "regexp_replace('a', 'a', 'b', nullif(s, 'a'))"]
         self.assert_as_postgresql([(f"{value} {rows} ORDER BY k",) for value in values])
         self.assert_as_postgresql([(f"r, count(*) FROM (SELECT (n > 0) IS TRUE AS r {rows}) u GROUP BY r ORDER BY r",)])
 
+    def test_regular_expressions_give_the_results_of_postgresql(self):
+        rows = r"FROM (VALUES (1, 'ab'), (2, 'a\b'), (3, 'é' || chr(10) || 'Ab'), (4, ''), (5, NULL)) v(k, s) ORDER BY k"
+        values = [f"s {operator} '{pattern}'" for operator in ["~", "!~", "~*", "!~*"] for pattern in [r"a\\b", "^.*b$", "^a"]]
+        values += [f"regexp_replace(s, '(b)', '{text}')" for text in ["US$1", r"\\1", r"\&\1\2\x"]]
+        values += ["regexp_match(s, '(x)?(b)')", "regexp_match(s, '^a.', 'in')", "regexp_replace(s, 'b*', 'x', 'g')", "regexp_count(s, 'b*')"]
+        values += ["regexp_count(s, '^.', 2)", "regexp_instr(s, 'b', 2)"]
+        self.assert_as_postgresql([(f"{value} {rows}",) for value in values])
+        self.assert_refused("not supported", [("regexp_replace('ab', '.', 'x', 2)",), ("regexp_like('a', 'a', 'g')",)])
+
+    def test_an_array_has_nothing_before_its_first_position(self):
+        self.assert_as_postgresql([(f"(array[4, 5, 6])[{it}] FROM {OUTER} ORDER BY x",) for it in ["x - 2", "-x:2", "1:x - 2", "nullif(x, 1)"]])
+        self.assert_refused("array_to_string", [("array['a', NULL]::text",)])
+
     def test_an_item_of_a_list_is_computed_for_each_row(self):
-        tests = ["x + 0 IN (CASE WHEN x = 1 THEN 1 END, 2)", "x + 0 IN (c, 7, 8, 9)", "x + 0 = ANY(a)"]
+        tests = ["x + 0 IN (CASE WHEN x = 1 THEN 1 END, 2)", "x + 0 IN (c, 7, 8, 9)", "x + 0 = ANY(a)", "x + 0 IN (CASE WHEN random() > 2 THEN 1 END, 3, 7, 8)"]
         rows = f"(SELECT x, CASE WHEN x = 1 THEN 1 ELSE 0 END AS c, array[CASE WHEN x = 1 THEN 1 ELSE 0 END, 2] AS a FROM {OUTER}) s"
         self.assert_as_postgresql([(f"{query} ORDER BY x",) for test in tests for query in [f"{test} FROM {rows}", f"x FROM {rows} WHERE {test}"]])
+        self.assert_as_postgresql([(f"x FROM {OUTER} WHERE EXISTS (SELECT 1 FROM {INNER} WHERE e IN (CASE WHEN x = 1 THEN 5 END, 2))",)])
 
     def test_a_union_sorts_by_a_column_that_it_repeats(self):
         rows = f"FROM (SELECT x, x AS y FROM {OUTER}) w"

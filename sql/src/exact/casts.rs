@@ -122,6 +122,10 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         _ if matches!(from, DataType::Union(..)) => {
             return refuse("a cast of the result of -> at this place. Use ->>");
         }
+        // It would write `[a, ]` for `{a,NULL}`.
+        _ if to.is_string() && from.is_nested() => {
+            return refuse("an array or row as a text. Use array_to_string");
+        }
         _ if may_round(&from, to) => {
             if !Check::Digits.is(value) {
                 ensure_flat(to)?;

@@ -1,7 +1,6 @@
 //! The places where DataFusion forgets `NULL`, or gives it for a subquery that finds no rows.
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::functions::math::expr_fn::random;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
@@ -10,31 +9,17 @@ use super::functions::Check;
 use crate::subqueries::has_total;
 
 pub(super) fn prepare(mut expression: Expr) -> Rewritten<Expr> {
-    use Operator::{BitwiseXor, RegexIMatch, RegexMatch};
     match &mut expression {
         // It takes `(SELECT 1 WHERE ..)` for a value that is never `NULL`.
         Expr::ScalarSubquery(_) => expression = Check::Nullable.of([expression]),
         // The optimiser makes 0 of `a # a`, also within a chain.
-        Expr::BinaryExpr(both) if both.op == BitwiseXor => {
+        Expr::BinaryExpr(both) if both.op == Operator::BitwiseXor => {
             *both.right = Check::Opaque.of([std::mem::take(&mut *both.right)]);
             expression = Check::Opaque.of([expression]);
-        }
-        Expr::BinaryExpr(both) if matches!(both.op, RegexMatch | RegexIMatch) => {
-            hide_wildcard(&mut both.right);
-        }
-        Expr::ScalarFunction(call) if call.name() == "regexp_like" => {
-            call.args.get_mut(1).into_iter().for_each(hide_wildcard);
         }
         _ => return Ok(Transformed::no(expression)),
     }
     Ok(Transformed::yes(expression))
-}
-
-/// The optimiser makes `x IS NOT NULL` of `x ~ '.*'`, also where a column turns out to hold that pattern.
-fn hide_wildcard(pattern: &mut Expr) {
-    if pattern.as_literal().is_none_or(|text| text.try_as_str() == Some(Some(".*"))) {
-        *pattern = Check::Opaque.of([std::mem::take(pattern), random()]);
-    }
 }
 
 /// For an outer row without a match, DataFusion computes only the columns that read the aggregate. So each one

@@ -3,6 +3,7 @@
 //! Invariant: each column keeps its name, by which later steps find it.
 
 mod aggregates;
+mod arrays;
 mod branches;
 mod casts;
 mod floats;
@@ -68,6 +69,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| floats::prepare(it, inputs))?
             .transform_data(|it| mixed::prepare(it, inputs))?
             .transform_data(|it| casts::prepare(it, inputs))?
+            .transform_data(|it| arrays::prepare(it, inputs))?
             .transform_data(|it| lists::prepare(it, inputs))?
             .transform_data(|it| times::prepare(it, inputs))?
             .transform_data(|it| quotients::prepare(it, inputs))?

@@ -165,6 +165,16 @@ impl VisitorMut for Adapter {
                     Expr::UnaryOp { op: UnaryOperator::Not, expr: Expr::Nested(all.into()).into() };
                 *expression = Expr::Nested(not.into());
             }
+            // DataFusion would make `nth_value` of `(array_agg(..))[n]`, and lose `DISTINCT`.
+            Expr::CompoundFieldAccess { root, .. }
+                if matches!(**root, Expr::Nested(_) | Expr::Function(_))
+                    && root.to_string().to_ascii_lowercase().contains("array_agg") =>
+            {
+                let Some(array) = fill("coalesce($1)", &[root]) else {
+                    return Break("this subscript");
+                };
+                **root = array;
+            }
             Expr::Cast { data_type, expr, .. } => {
                 return casts::adapt(expr, data_type)
                     .map_or(Break("this cast. Leave out the length or precision"), Continue);

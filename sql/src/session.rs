@@ -22,7 +22,7 @@ use net_sql_wire::limits::MAX_OPERATOR_BYTES;
 use net_sql_wire::{ErrorKind, TableSchema};
 use tokio::sync::Mutex;
 
-use crate::error::fail;
+use crate::error::{fail, refuse};
 use crate::fragment::SplitAtLogs;
 use crate::link::Link;
 use crate::logs::LogFunction;
@@ -140,7 +140,7 @@ impl Session {
             .with_allow_statements(false);
         match reads.verify_plan(&plan) {
             Ok(()) => subqueries::check(&plan)
-                .and_then(|()| json_as_text(exact::type_parameters(plan)?, &state)),
+                .and_then(|()| for_clients(exact::type_parameters(plan)?, &state)),
             Err(_) => refuse(),
         }
     }
@@ -193,8 +193,15 @@ fn only_reads(statement: &ast::Statement) -> bool {
     }
 }
 
-/// Turns results of `->` into text. They are unions, which no client reads.
-fn json_as_text(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+/// Refuses rows as results, and turns those of `->` into text. They are unions, which no client reads.
+fn for_clients(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+    // A client could not tell NULL from '' in it.
+    let is_row = |of: &DataType| matches!(of, DataType::Struct(_));
+    let has_row =
+        |of: &DataType| is_row(of) || matches!(of, DataType::List(it) if is_row(it.data_type()));
+    if plan.schema().fields().iter().any(|field| has_row(field.data_type())) {
+        return refuse("a row as a result column. Select its fields");
+    }
     let is_json = |of: &DataType| matches!(of, DataType::Union(..));
     if !plan.schema().fields().iter().any(|field| is_json(field.data_type())) {
         return Ok(plan);

@@ -82,7 +82,17 @@ class Plans(Case):
 
     def test_an_array_has_nothing_before_its_first_position(self):
         self.assert_as_postgresql([(f"(array[4, 5, 6])[{it}] FROM {OUTER} ORDER BY x",) for it in ["x - 2", "-x:2", "1:x - 2", "nullif(x, 1)"]])
-        self.assert_refused("array_to_string", [("array['a', NULL]::text",)])
+        self.assert_as_postgresql([(f"(array_agg(DISTINCT b ORDER BY b))[{it}] FROM {INNER}",) for it in [-1, 0, 3]])
+
+    def test_functions_of_arrays_see_each_element_and_null(self):
+        rows = "FROM (VALUES (1, array[1, NULL, 1]::bigint[], 1::bigint), (2, array[1, NULL], NULL), (3, array[]::bigint[], 1), (4, NULL, NULL)) v(k, x, e)"
+        values = ["array_remove(x, e)", "array_remove(x, NULL)", "array_replace(x, e, 9)", "x @> array[e]", "array_length(x, 1)", "array_ndims(x)"]
+        self.assert_as_postgresql([(f"{value} {rows} ORDER BY k",) for value in values])
+
+    def test_arrays_and_rows_that_would_differ_are_refused(self):
+        values = ["array['a', NULL]::text", "row(1, NULL::int)", "unnest(array[[1, 2], [3, 4]])", "array_agg(array[1])", "array['a'] || '{b,c}'"]
+        values += ["array[1, NULL] < array[1, 2]"]
+        self.assert_refused("not supported", [(it,) for it in values])
 
     def test_an_item_of_a_list_is_computed_for_each_row(self):
         tests = ["x + 0 IN (CASE WHEN x = 1 THEN 1 END, 2)", "x + 0 IN (c, 7, 8, 9)", "x + 0 = ANY(a)", "x + 0 IN (CASE WHEN random() > 2 THEN 1 END, 3, 7, 8)"]

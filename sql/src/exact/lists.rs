@@ -1,10 +1,10 @@
-//! `IN` of a list, `ANY` and `ALL` of an array, and positions in an array.
+//! `IN` of a list, and `ANY` and `ALL` of an array.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_nested::expr_fn::{array_empty, array_has};
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast, lit, when};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast};
 
 use super::Rewritten;
 use super::functions::Check;
@@ -23,15 +23,6 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             let is_found =
                 search((list, element), (value, &of)).or(Check::Unknown.of([list.clone()]));
             return Ok(Transformed::yes(is_found.and(!array_empty(list.clone()))));
-        }
-        // It would count a negative position from the end.
-        Expr::ScalarFunction(call) if matches!(call.name(), "array_element" | "array_slice") => {
-            let mut arguments = call.args.clone();
-            for position in arguments.iter_mut().skip(1).take(2) {
-                *position = when(position.clone().lt(lit(0_i64)), lit(0_i64))
-                    .otherwise(position.clone())?;
-            }
-            return Ok(Transformed::yes(call.func.call(arguments)));
         }
         // The other operators compare with the least or greatest element, and '10' is less than '9'.
         Expr::BinaryExpr(both) => {

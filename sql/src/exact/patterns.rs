@@ -169,8 +169,12 @@ impl<'a> Row<'a> {
     fn compile(&self) -> Result<Regex> {
         let (pattern, flags) = (self.text("pattern"), self.text("flags"));
         // The library would leave out its groups.
-        if self.kind == Kind::Match && ["){0}", "){0,0}"].iter().any(|it| pattern.contains(it)) {
-            return refuse("a group with {0}");
+        if self.kind == Kind::Match
+            && ["{0}", "{0,0}"]
+                .iter()
+                .any(|it| pattern.replace(char::is_whitespace, "").contains(it))
+        {
+            return refuse("{0} in regexp_match");
         }
         let mut builder = RegexBuilder::new(pattern);
         builder.dot_matches_new_line(true).size_limit(MAX_REGEX_BYTES);

@@ -1,5 +1,6 @@
 //! SQL that DataFusion accepts and answers differently from PostgreSQL. It is translated or refused.
 
+mod arrays;
 mod casts;
 mod joins;
 mod orders;
@@ -165,21 +166,14 @@ impl VisitorMut for Adapter {
                     Expr::UnaryOp { op: UnaryOperator::Not, expr: Expr::Nested(all.into()).into() };
                 *expression = Expr::Nested(not.into());
             }
-            // DataFusion would make `nth_value` of `(array_agg(..))[n]`, and lose `DISTINCT`.
-            Expr::CompoundFieldAccess { root, .. }
-                if matches!(**root, Expr::Nested(_) | Expr::Function(_))
-                    && root.to_string().to_ascii_lowercase().contains("array_agg") =>
-            {
-                let Some(array) = fill("coalesce($1)", &[root]) else {
-                    return Break("this subscript");
-                };
-                **root = array;
-            }
             Expr::Cast { data_type, expr, .. } => {
                 return casts::adapt(expr, data_type)
                     .map_or(Break("this cast. Leave out the length or precision"), Continue);
             }
-            _ => return rows::adapt(expression),
+            _ => {
+                arrays::adapt(expression)?;
+                return rows::adapt(expression);
+            }
         }
         Continue(())
     }

@@ -87,11 +87,12 @@ class Plans(Case):
     def test_functions_of_arrays_see_each_element_and_null(self):
         rows = "FROM (VALUES (1, array[1, NULL, 1]::bigint[], 1::bigint), (2, array[1, NULL], NULL), (3, array[]::bigint[], 1), (4, NULL, NULL)) v(k, x, e)"
         values = ["array_remove(x, e)", "array_remove(x, NULL)", "array_replace(x, e, 9)", "x @> array[e]", "array_length(x, 1)", "array_ndims(x)"]
+        values += ["x || NULL", "array_append(x, NULL)", "x @> array[]::bigint[]", "x[array_length(x, 1)]", "array_append(array['a'], '{b}')"]
         self.assert_as_postgresql([(f"{value} {rows} ORDER BY k",) for value in values])
 
     def test_arrays_and_rows_that_would_differ_are_refused(self):
         values = ["array['a', NULL]::text", "row(1, NULL::int)", "unnest(array[[1, 2], [3, 4]])", "array_agg(array[1])", "array['a'] || '{b,c}'"]
-        values += ["array[1, NULL] < array[1, 2]"]
+        values += ["array[1, NULL] < array[1, 2]", "greatest(array[1, NULL], array[1, 2])", "(array[1, 2])[1:2][1]"]
         self.assert_refused("not supported", [(it,) for it in values])
 
     def test_an_item_of_a_list_is_computed_for_each_row(self):

@@ -1,13 +1,13 @@
 //! The functions of arrays that have the name of one in PostgreSQL, and another result in DataFusion.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions_nested::expr_fn::{
     array_compact, array_empty, array_remove_all, array_replace_all,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, case, lit, when};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, lit, when};
 
 use super::Rewritten;
 use super::functions::Check;
@@ -38,37 +38,45 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             array_replace_all(array.clone(), old.clone(), new.clone())
         }
         // No array contains NULL.
-        ("array_has_all", [_, part]) => case(expression.clone())
-            .when(lit(true), Check::Unknown.of([part.clone()]).is_not_null())
-            .when(lit(false), lit(false))
-            .end()?,
-        // These are `||`, which reads such a text as an array in PostgreSQL.
+        ("array_has_all", [all, part]) => {
+            let is_found = expression.clone().and(Check::Unknown.of([part.clone()]).is_not_null());
+            when(all.clone().is_not_null().and(part.clone().is_not_null()), is_found).end()?
+        }
+        // These are `||`, which reads a literal without a type as an array in PostgreSQL.
+        ("array_append", [array, Expr::Literal(ScalarValue::Null, _)])
+        | ("array_prepend", [Expr::Literal(ScalarValue::Null, _), array]) => array.clone(),
         ("array_append" | "array_prepend", values) if values.iter().any(is_quoted_array) => {
             return refuse("an array in quotes. Write ARRAY[..]");
         }
+        ("array_dims", _) => return refuse("array_dims. Use array_length"),
         _ => return Ok(Transformed::no(expression)),
     }))
 }
 
 fn is_quoted_array(value: &Expr) -> bool {
     let text = value.as_literal().and_then(|it| it.try_as_str()?);
-    text.is_some_and(|text| text.trim_start().starts_with('{'))
+    text.is_some_and(|text| text.trim_start().starts_with(['{', '[']))
 }
 
 fn ensure_supported(expression: &Expr, inputs: &DFSchema) -> Result<()> {
     use Operator::{Gt, GtEq, Lt, LtEq};
     let is_array = |of: &DataType| matches!(of, DataType::List(_));
+    let compared = match expression {
+        Expr::BinaryExpr(test) if matches!(test.op, Lt | LtEq | Gt | GtEq) => Some(&*test.left),
+        Expr::Between(test) => Some(&*test.expr),
+        Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
+            call.args.first()
+        }
+        _ => None,
+    };
+    // It would take NULL for the least element.
+    if compared.is_some_and(|value| value.get_type(inputs).is_ok_and(|of| is_array(&of))) {
+        return refuse("this comparison of arrays. Compare their elements");
+    }
     let may_nest = match expression {
         Expr::ScalarFunction(call) => call.name() == "make_array",
         Expr::AggregateFunction(call) => call.func.name() == "array_agg",
         Expr::WindowFunction(call) => call.fun.name() == "array_agg",
-        // It would take NULL for the least element.
-        Expr::BinaryExpr(test)
-            if matches!(test.op, Lt | LtEq | Gt | GtEq)
-                && is_array(&test.left.get_type(inputs)?) =>
-        {
-            return refuse("< and > of arrays. Compare their elements");
-        }
         _ => false,
     };
     // A list of lists behaves unlike an array with two dimensions.

@@ -20,6 +20,7 @@ mod quotients;
 mod reals;
 mod signs;
 mod sums;
+mod texts;
 mod times;
 mod windows;
 
@@ -65,6 +66,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     let all = |expression, inputs: &DFSchema| {
         parameters::prepare(expression, inputs)?
+            .transform_data(|it| texts::prepare(it, inputs))?
             .transform_data(|it| reals::prepare(it, inputs))?
             .transform_data(|it| floats::prepare(it, inputs))?
             .transform_data(|it| mixed::prepare(it, inputs))?
@@ -76,10 +78,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
             .transform_data(|it| Ok(patterns::prepare(it)))?
             .transform_data(nulls::prepare)
     };
-    let node = rewrite(node, |it, inputs| {
-        casts::as_numeric(it).transform_data(|it| floats::read_literals(it, inputs))
-    })?
-    .data;
+    let node = rewrite(node, |it, _| Ok(casts::as_numeric(it)))?.data;
     let node = mixed::prepare_step(rewrite(node, all)?.data)?;
     let node = nulls::prepare_step(node)?.data;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)

@@ -3,6 +3,7 @@
 mod arrays;
 mod casts;
 mod joins;
+mod operators;
 mod orders;
 mod rows;
 mod zones;
@@ -19,7 +20,6 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 pub(crate) use self::casts::{cast, repeat_cast};
-use self::casts::{cast_from_text, is_large_integer, number_in};
 pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
 
@@ -54,8 +54,9 @@ impl VisitorMut for Adapter {
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         let recursive = query.with.iter_mut().filter(|with| with.recursive);
         for table in recursive.flat_map(|with| &mut with.cte_tables) {
-            if let SetExpr::SetOperation { right, .. } = &mut *table.query.body {
-                repeat_casts(right);
+            if let SetExpr::SetOperation { left, right, .. } = &mut *table.query.body {
+                for_columns(left, casts::add_room);
+                for_columns(right, repeat_cast);
             }
         }
         Continue(())
@@ -79,15 +80,11 @@ impl VisitorMut for Adapter {
                 "arithmetic that is nested more than 200 times. Group long sums in parentheses",
             );
         }
-        casts::adapt_literal(expression);
+        casts::adapt_literal(expression)?;
         if let Expr::Cast { data_type, expr, .. } = expression {
-            cast_from_text(expr, data_type);
+            casts::cast_from_text(expr, data_type);
         }
-        match number_in(expression).is_some_and(|number| is_large_integer(&number)) {
-            // DataFusion would round it to a float.
-            true => Break("an integer beyond 64 bits without a type. Add ::numeric(38) or ::float"),
-            false => Continue(()),
-        }
+        operators::check(expression)
     }
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
@@ -103,12 +100,6 @@ impl VisitorMut for Adapter {
                 return Break(
                     "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
                 );
-            }
-            // PostgreSQL applies the sign first.
-            Expr::UnaryOp { op: UnaryOperator::Minus, expr }
-                if matches!(**expr, Expr::BinaryOp { op: BinaryOperator::PGExp, .. }) =>
-            {
-                return Break("a minus sign before ^. Add parentheses");
             }
             // Here DataFusion would give one array.
             Expr::Function(call)
@@ -168,7 +159,7 @@ impl VisitorMut for Adapter {
             }
             Expr::Cast { data_type, expr, .. } => {
                 return casts::adapt(expr, data_type)
-                    .map_or(Break("this cast. Leave out the length or precision"), Continue);
+                    .map_or(Break("this cast. Write text for char(n), and leave out the length or precision in an array"), Continue);
             }
             _ => {
                 arrays::adapt(expression)?;
@@ -201,14 +192,14 @@ fn fill(template: &str, values: &[&Expr]) -> Option<Expr> {
     Some(filled)
 }
 
-fn repeat_casts(body: &mut SetExpr) {
+fn for_columns(body: &mut SetExpr, change: fn(&mut Expr)) {
     match body {
-        SetExpr::Query(inner) => repeat_casts(&mut inner.body),
+        SetExpr::Query(inner) => for_columns(&mut inner.body, change),
         SetExpr::Select(select) => {
             for item in &mut select.projection {
                 if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
                 {
-                    repeat_cast(expr);
+                    change(expr);
                 }
             }
         }

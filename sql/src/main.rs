@@ -18,6 +18,7 @@ mod json;
 mod link;
 mod logs;
 mod numeric;
+mod pattern;
 mod postgres;
 mod session;
 mod settings;

@@ -31,7 +31,7 @@ use crate::sorts::KeepSorts;
 use crate::source::Batches;
 use crate::statement::Statement;
 use crate::tables::{NodeTable, UTC};
-use crate::{arguments, dialect, exact, functions, gaps, json, subqueries};
+use crate::{arguments, dialect, exact, functions, gaps, json, sorts, subqueries};
 
 pub(crate) const DATABASE: &str = "aspen";
 
@@ -45,6 +45,7 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     options.execution.time_zone = Some(UTC.to_owned());
     options.explain.physical_plan_only = true;
     options.sql_parser.map_string_types_to_utf8view = false;
+    options.sql_parser.parse_float_as_decimal = true;
     options.sql_parser.enable_subquery_sort_elimination = false;
     // Its two plans disagree on whether `x IS TRUE` may be NULL.
     options.execution.skip_physical_aggregate_schema_check = true;
@@ -140,6 +141,7 @@ impl Session {
             .with_allow_statements(false);
         match reads.verify_plan(&plan) {
             Ok(()) => subqueries::check(&plan)
+                .and_then(|()| sorts::check(&plan))
                 .and_then(|()| for_clients(exact::type_parameters(plan)?, &state)),
             Err(_) => refuse(),
         }

@@ -11,6 +11,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, WindowFrameUnits};
 use datafusion::physical_expr::{EquivalenceProperties, OrderingRequirements, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::limit::GlobalLimitExec;
@@ -20,7 +21,72 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, Partitioning, PlanProperties,
 };
 
+use crate::error::refuse;
 use crate::source::Plan;
+
+/// Refuses a call that relies on the order of a subquery, if its step sorts the rows again.
+pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
+    let check = |node: &LogicalPlan| {
+        let (mut calls, mut input) = (Vec::new(), node);
+        if let LogicalPlan::Aggregate(step) = node {
+            (calls, input) = (step.aggr_expr.iter().collect(), &step.input);
+        } else {
+            // The windows of one query are steps in a row.
+            while let LogicalPlan::Window(step) = input {
+                calls.extend(&step.window_expr);
+                input = &step.input;
+            }
+        }
+        let has = |test: fn(&Expr) -> bool| {
+            calls.iter().any(|call| call.exists(|it| Ok(test(it))).unwrap_or(true))
+        };
+        match has(relies_on_order) && has(sorts) && is_sorted(input) {
+            true => refuse(
+                "a call without ORDER BY over a sorted subquery, with PARTITION BY or beside a call that sorts. Repeat the ORDER BY in the call",
+            ),
+            false => Ok(TreeNodeRecursion::Continue),
+        }
+    };
+    plan.apply_with_subqueries(check).map(drop)
+}
+
+/// Whether an `ORDER BY` may still show in the rows of a step.
+fn is_sorted(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Sort(_) | LogicalPlan::Distinct(Distinct::On(_)))
+        || plan.inputs().into_iter().any(is_sorted)
+}
+
+/// Whether an aggregate or a window function sorts its rows.
+pub(crate) fn sorts(call: &Expr) -> bool {
+    match call {
+        Expr::AggregateFunction(call) => !call.params.order_by.is_empty(),
+        Expr::WindowFunction(call) => {
+            !call.params.order_by.is_empty() || !call.params.partition_by.is_empty()
+        }
+        _ => false,
+    }
+}
+
+fn relies_on_order(call: &Expr) -> bool {
+    let counts_rows = |name| {
+        matches!(name, "array_agg" | "string_agg" | "first_value" | "last_value" | "nth_value")
+            || matches!(name, "row_number" | "ntile" | "lag" | "lead")
+    };
+    match call {
+        Expr::AggregateFunction(call) => {
+            call.params.order_by.is_empty()
+                && !call.params.distinct
+                && counts_rows(call.func.name())
+        }
+        Expr::WindowFunction(call) => {
+            let frame = &call.params.window_frame;
+            let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+            let is_moving = frame.units == WindowFrameUnits::Rows && !is_whole;
+            call.params.order_by.is_empty() && (is_moving || counts_rows(call.fun.name()))
+        }
+        _ => false,
+    }
+}
 
 /// Runs before DataFusion's rules, while each sort is still one that the user wrote.
 #[derive(Debug)]

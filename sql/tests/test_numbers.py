@@ -15,11 +15,11 @@ class Numbers(Case):
             "18446744073709551617::numeric(38) = 18446744073709551618::numeric(38)", "18446744073709551617::float",
             "(-1234567890123456.78)::numeric(20, 2)::text", "(+1234567890123456.78)::numeric(20, 2)::text",
             f"({field}->'b')::numeric(38)::text", f"({field}->'c')::int", f"({field}->'c')::smallint",
-            f"{field}->'none' IS NULL",
+            f"{field}->'none' IS NULL", "18446744073709551617 = 18446744073709551618", "-9223372036854775809",
         ]
         refused = [
             f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", f"{field}#>>'{{c}}'",
-            "18446744073709551617 = 18446744073709551618", "-9223372036854775809", """('{"a": 1.5}'::json->'a')::int""",
+            "1e300", """('{"a": 1.5}'::json->'a')::int""",
         ]
         with postgres() as peer, self.it.connect() as own:
             for value in exact:
@@ -193,9 +193,24 @@ class Numbers(Case):
     def test_a_literal_does_not_round_the_bigint_beside_it(self):
         queries = ["# EXCEPT SELECT 0.5", "0.5 UNION ALL SELECT #", "* FROM (VALUES (#), (0.5)) v", "coalesce(#, 0.5)", "greatest(0.5, #)"]
         queries += ["coalesce(#, coalesce(1, 0.5))", "CASE # WHEN 0.5 THEN 1 ELSE 2 END", "1 FROM (SELECT # AS n) t WHERE n IN (SELECT 0.5)"]
-        self.assert_as_postgresql([(query.replace("#", str(2**53)),) for query in queries])
-        self.assert_refused("does not fit", [(query.replace("#", str(it)),) for query in queries for it in [2**53 + 1, 2**63 - 1]])
+        queries += [f"# = coalesce({2**53}, 0.5)", f"# > ANY(array[{2**53}, 1e18])", f"# = {2**53}.0", "# UNION ALL SELECT 0.5 + 1"]
+        self.assert_as_postgresql([(query.replace("#", str(it)),) for query in queries for it in [2**53, 2**53 + 1, 2**63 - 1]])
         self.assert_as_postgresql([(f"{2**53 + 1} {test}",) for test in [f"IN ({2**53}, 0.5)", f"BETWEEN 0.5 AND {2**53}"]])
+
+    def test_a_literal_with_a_point_or_an_exponent_is_a_numeric(self):
+        values = ["0.1 + 0.2 = 0.3", "1e3 / 16", "1.5e-3", "ceil(9.5)", "lag(0.5, 1, 100) OVER ()", "count(*) WHERE 0.5 = ANY(array[4] || 1)", "1e300::float"]
+        values += ["round(1 / 3.0 / 7.0 * 1.5 / 9 * 100.0, 9)", "1e-15 / 1"]
+        values += ["* FROM (WITH RECURSIVE r(n) AS (SELECT 0.0 UNION ALL SELECT n + 2.5 FROM r WHERE n < 20) SELECT * FROM r) t"]
+        self.assert_as_postgresql([(it,) for it in values])
+        self.assert_refused("too small", [("1 / 3e30",), ("1e-7 / 3000000",)])
+        self.assertEqual(self.it.sql("SELECT t > 21.5 FROM (VALUES ('100.25')) v(t)"), [(True,)])
+
+    def test_a_value_within_a_text_has_the_form_of_postgresql(self):
+        values = ["true", "1::float", "1e-5::float", "1e15::float", "'-inf'::float", "1234567::real", "0.1::real", "time '10:00:00.25'"]
+        values += ["timestamp '2020-01-01 10:00:00.5'", "timestamptz '2020-01-01 10:00:00+02' AT TIME ZONE 'UTC'", "date '2020-01-01'"]
+        forms = ["(#)::text", "concat(#, NULL)", "concat_ws(',', 1, #)", "'x' || (#)", "array_to_string(array[#, NULL], ',', '*')"]
+        self.assert_as_postgresql([(form.replace("#", it),) for form in forms for it in values] + [(r"'\x61'::bytea::text",)])
+        self.assert_refused("not supported", [(it,) for it in ["interval '1 day'::text", "concat(array[1])", "'ab'::char(4) ~ 'b$'", "char 'a'"]])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

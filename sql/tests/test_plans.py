@@ -79,6 +79,15 @@ class Plans(Case):
         values += ["regexp_count(s, '^.', 2)", "regexp_instr(s, 'b', 2)"]
         self.assert_as_postgresql([(f"{value} {rows}",) for value in values])
         self.assert_refused("not supported", [("regexp_replace('ab', '.', 'x', 2)",), ("regexp_like('a', 'a', 'g')",)])
+        self.assert_refused("not supported", [(f"'a' ~ '{it}'",) for it in [r"\ba", r"(a)\1", "(?=a)", r"\pL", "(?x)a"]])
+        self.assert_refused("parentheses", [("'ab' ~ 'a' || 'b'",), ("'a' ~~ 'a' IN (true)",), ("'true' = 'a' ~ 'a'",)])
+
+    def test_a_call_that_would_lose_the_order_of_a_subquery_is_refused(self):
+        rows = f"FROM (SELECT * FROM {INNER} ORDER BY e) s"
+        calls = ["array_agg(e), array_agg(e ORDER BY -e)", "lag(e) OVER (PARTITION BY b)", "sum(e) OVER (ROWS 1 PRECEDING), rank() OVER (ORDER BY b)"]
+        self.assert_refused("Repeat the ORDER BY", [(f"{it} {rows}",) for it in calls])
+        calls = ["array_agg(e ORDER BY e) AS up, array_agg(e ORDER BY -e) AS down", "array_agg(e), count(DISTINCT b)", "lag(e) OVER (), count(*) OVER ()"]
+        self.assert_as_postgresql([(f"{it} {rows}",) for it in calls])
 
     def test_an_array_has_nothing_before_its_first_position(self):
         self.assert_as_postgresql([(f"(array[4, 5, 6])[{it}] FROM {OUTER} ORDER BY x",) for it in ["x - 2", "-x:2", "1:x - 2", "nullif(x, 1)"]])

@@ -1,6 +1,6 @@
 //! The casts that DataFusion adds to give operands a common type. Unlike those of a user, they must not round.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRewriter};
 use datafusion::error::Result;
@@ -63,6 +63,13 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         Expr::ScalarFunction(call) if matches!(call.name(), "round" | "trunc") => {
             prepare_rounding(&mut call.args, inputs)?;
         }
+        // Their results keep the type of this argument, and `ceil(9.5)` needs another digit.
+        Expr::ScalarFunction(call) if matches!(call.name(), "ceil" | "floor") => {
+            call.args.iter_mut().try_for_each(|value| add_room(value, inputs))?;
+        }
+        Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead") => {
+            call.params.args.iter_mut().take(1).try_for_each(|value| add_room(value, inputs))?;
+        }
         Expr::Case(case) => {
             read_texts(case, inputs)?;
             // Until then it claims the type of its first branch, and the rules for its parents need the true one.
@@ -71,6 +78,14 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         _ => return Ok(Transformed::no(expression)),
     }
     Ok(Transformed::yes(expression))
+}
+
+/// Gives a numeric all the digits of its width. A literal has only its own.
+pub(super) fn add_room(value: &mut Expr, inputs: &DFSchema) -> Result<()> {
+    if let DataType::Decimal128(_, scale) = value.get_type(inputs)? {
+        *value = cast(std::mem::take(value), DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale));
+    }
+    Ok(())
 }
 
 /// Prepares the arguments of `round` or `trunc`.

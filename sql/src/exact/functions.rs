@@ -15,10 +15,10 @@ use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, aggregates, signs};
+use super::{UNMERGED, aggregates, quotients, signs, texts};
 use crate::error::{fail, wrap};
 
-fn overflow(of: &DataType) -> DataFusionError {
+pub(super) fn overflow(of: &DataType) -> DataFusionError {
     let advice = match of {
         DataType::Decimal256(..) => "a numeric has overflowed. Cast its inputs to float",
         DataType::Duration(_) | DataType::Interval(_) => {
@@ -65,10 +65,14 @@ pub(super) enum Check {
     Unsigned,
     /// Passes a value on, unless it is NaN or too large for statistics.
     Finite,
+    /// Writes a value, or the elements of a list, as PostgreSQL does.
+    Text,
+    /// Divides its second operand by its third. Both are numerics, and the first gives the type of the result.
+    Quotient,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 20] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -87,6 +91,8 @@ impl Check {
         Self::Nullable,
         Self::Unsigned,
         Self::Finite,
+        Self::Text,
+        Self::Quotient,
     ];
 
     fn name(self) -> &'static str {
@@ -109,6 +115,8 @@ impl Check {
             Self::Nullable => "nullable",
             Self::Unsigned => "unsigned_zero",
             Self::Finite => "checked_finite",
+            Self::Text => "as_text",
+            Self::Quotient => "checked_quotient",
         }
     }
 
@@ -168,6 +176,7 @@ impl ScalarUDFImpl for Checked {
         };
         let of = match self.0 {
             Check::Plain => DataType::Utf8,
+            Check::Text => texts::result_type(first.data_type()),
             Check::Unknown => DataType::Boolean,
             Check::Nanoseconds => DataType::Int64,
             Check::Days | Check::Length | Check::Years => INTERVAL,
@@ -194,6 +203,11 @@ impl ScalarUDFImpl for Checked {
             (Check::Years, [value]) => unary(value, kernels::years_as_days),
             (Check::Nanoseconds, [value]) => unary(value, kernels::nanoseconds),
             (Check::Unknown, [list]) => unary(list, kernels::unknown),
+            (Check::Text, [value]) => return unary(value, texts::write),
+            (Check::Quotient, [_, left, right]) => {
+                let [left, right] = [left, right].map(|it| it.to_array(call.number_rows));
+                return Ok(quotients::compute(&left?, &right?, call.return_type())?.into());
+            }
             (Check::Fits, [value, like]) => {
                 kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
                 Ok(value.clone())

@@ -10,6 +10,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 
 use super::functions::Check;
 use super::{Rewritten, has};
+use crate::sorts::sorts;
 use crate::subqueries::{inner_operand, reads_outer_row};
 
 /// Runs after all other rules, which add calls and casts.
@@ -58,13 +59,6 @@ fn of_correlation(mut node: LogicalPlan) -> Rewritten<LogicalPlan> {
         step.predicate = conjunction(conditions).unwrap_or_default();
     }
     keys.compute_for(node)
-}
-
-fn sorts(call: &Expr) -> bool {
-    match call {
-        Expr::AggregateFunction(call) => !call.params.order_by.is_empty(),
-        other => matches!(other, Expr::WindowFunction(_)),
-    }
 }
 
 /// The keys that have been replaced by columns.

@@ -7,6 +7,7 @@ use datafusion::functions_nested::expr_fn::{array_empty, array_has};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast};
 
 use super::Rewritten;
+use super::casts::add_room;
 use super::functions::Check;
 use crate::error::refuse;
 
@@ -19,9 +20,11 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             if let ("array_has", [list, value]) = (call.name(), &call.args[..])
                 && let DataType::List(element) = list.get_type(inputs)? =>
         {
-            let (of, element) = (value.get_type(inputs)?, element.data_type());
+            let (of, element, mut value) =
+                (value.get_type(inputs)?, element.data_type(), value.clone());
+            add_room(&mut value, inputs)?;
             let is_found =
-                search((list, element), (value, &of)).or(Check::Unknown.of([list.clone()]));
+                search((list, element), (&value, &of)).or(Check::Unknown.of([list.clone()]));
             return Ok(Transformed::yes(is_found.and(!array_empty(list.clone()))));
         }
         // The other operators compare with the least or greatest element, and '10' is less than '9'.
@@ -44,8 +47,7 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
 fn search((list, element): (&Expr, &DataType), (value, of): (&Expr, &DataType)) -> Expr {
     let cast_all = |list, to| cast(list, DataType::new_list(to, true));
     let texts = || cast_all(list.clone(), DataType::Utf8);
-    let is_float = of.is_floating() && value.as_literal().is_none();
-    if element.is_floating() && of.is_numeric() || is_float && element.is_numeric() {
+    if element.is_floating() && of.is_numeric() || of.is_floating() && element.is_numeric() {
         // Arrow reads a text as the nearest float, but not a long numeric.
         let list =
             cast_all(if element.is_decimal() { texts() } else { list.clone() }, DataType::Float64);

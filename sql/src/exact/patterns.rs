@@ -1,10 +1,11 @@
-//! Regular expressions with the arguments and results of PostgreSQL ("POSIX Regular Expressions" in its manual).
+//! The functions and operators of regular expressions, with the arguments and results of PostgreSQL.
 //!
-//! DataFusion's functions drop the groups that did not match and read `$1` in a replacement. Its optimiser forgets
-//! `NULL` for `~ '.*'`, and makes a wrong `LIKE` of a backslash.
+//! DataFusion's have the syntax and the matching rules of Rust's library.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::ops::Range;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
@@ -16,14 +17,12 @@ use datafusion::logical_expr::{
     Volatility, lit,
 };
 use net_sql_wire::ErrorKind;
-use regex::{Captures, Regex, RegexBuilder};
 
 use crate::error::{fail, refuse};
+use crate::pattern::Pattern;
 
-/// Bytes of a compiled pattern. `\w{1,255}` needs more than the library's default.
-const MAX_REGEX_BYTES: usize = 32 << 20;
 /// Compiled patterns that a batch of rows keeps.
-const MAX_REGEXES: usize = 64;
+const MAX_PATTERNS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
@@ -55,7 +54,7 @@ pub(super) fn functions() -> [ScalarUDF; 5] {
     [Kind::Like, Kind::Match, Kind::Replace, Kind::Count, Kind::Position].map(Kind::function)
 }
 
-/// Makes a call of `~` and its relatives. Simple patterns stay, because `key ~ '^app/'` narrows a scan.
+/// Makes a call of `~` and its relatives. Plain prefixes stay, because `key ~ '^app/'` narrows a scan.
 pub(super) fn prepare(expression: Expr) -> Transformed<Expr> {
     let Expr::BinaryExpr(test) = &expression else { return Transformed::no(expression) };
     let (flags, is_negated) = match test.op {
@@ -66,7 +65,9 @@ pub(super) fn prepare(expression: Expr) -> Transformed<Expr> {
         _ => return Transformed::no(expression),
     };
     let pattern = test.right.as_literal().and_then(|it| it.try_as_str()?);
-    if pattern.is_some_and(|text| !text.contains(['.', '\\'])) {
+    let is_plain = |it: char| it.is_alphanumeric() || "/-_: ".contains(it);
+    let prefix = pattern.and_then(|it| it.strip_prefix('^')).filter(|_| flags.is_empty());
+    if prefix.is_some_and(|text| text.strip_suffix('$').unwrap_or(text).chars().all(is_plain)) {
         return Transformed::no(expression);
     }
     let call =
@@ -117,12 +118,12 @@ impl ScalarUDFImpl for Search {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let columns: Vec<_> =
             call.args.iter().map(|it| it.to_array(call.number_rows)).collect::<Result<_>>()?;
-        let (null, mut known) = (ScalarValue::try_from(call.return_type())?, Regexes::new());
+        let (null, mut known) = (ScalarValue::try_from(call.return_type())?, Patterns::new());
         let mut results = Vec::with_capacity(call.number_rows);
         for at in 0..call.number_rows {
             let row = Row { kind: self.0, columns: &columns, at };
             let has_null = columns.iter().any(|column| column.is_null(at));
-            let found = if has_null { None } else { row.search(row.regex(&mut known)?)? };
+            let found = if has_null { None } else { row.search(row.pattern(&mut known)?)? };
             results.push(found.unwrap_or_else(|| null.clone()));
         }
         Ok(if results.is_empty() {
@@ -142,7 +143,7 @@ struct Row<'a> {
 }
 
 /// By pattern and flags.
-type Regexes<'a> = HashMap<(&'a str, &'a str), Regex>;
+type Patterns<'a> = HashMap<(&'a str, &'a str), Pattern>;
 
 impl<'a> Row<'a> {
     fn column(&self, name: &str) -> Option<&'a ArrayRef> {
@@ -156,43 +157,21 @@ impl<'a> Row<'a> {
             .map_or("", |it| it.value(self.at))
     }
 
-    fn regex<'r>(&self, known: &'r mut Regexes<'a>) -> Result<&'r Regex> {
-        if known.len() > MAX_REGEXES {
+    fn pattern<'r>(&self, known: &'r mut Patterns<'a>) -> Result<&'r Pattern> {
+        if known.len() > MAX_PATTERNS {
             known.clear();
         }
         Ok(match known.entry((self.text("pattern"), self.text("flags"))) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(self.compile()?),
+            Entry::Vacant(entry) => {
+                let (pattern, flags) = *entry.key();
+                let own = if self.kind == Kind::Replace { "g" } else { "" };
+                entry.insert(Pattern::new(pattern, &flags.replace(own, ""))?)
+            }
         })
     }
 
-    fn compile(&self) -> Result<Regex> {
-        let (pattern, flags) = (self.text("pattern"), self.text("flags"));
-        // The library would leave out its groups.
-        if self.kind == Kind::Match
-            && ["{0}", "{0,0}"]
-                .iter()
-                .any(|it| pattern.replace(char::is_whitespace, "").contains(it))
-        {
-            return refuse("{0} in regexp_match");
-        }
-        let mut builder = RegexBuilder::new(pattern);
-        builder.dot_matches_new_line(true).size_limit(MAX_REGEX_BYTES);
-        for flag in flags.chars() {
-            match flag {
-                'i' | 'c' => builder.case_insensitive(flag == 'i'),
-                'n' | 'm' | 's' => {
-                    builder.multi_line(flag != 's').dot_matches_new_line(flag == 's')
-                }
-                'x' => builder.ignore_whitespace(true),
-                'g' if self.kind == Kind::Replace => continue,
-                _ => return refuse(&format!("the flag '{flag}' of {}", self.kind.form().0)),
-            };
-        }
-        builder.build().or_else(|error| fail(ErrorKind::Invalid, error.to_string()))
-    }
-
-    fn search(&self, regex: &Regex) -> Result<Option<ScalarValue>> {
+    fn search(&self, pattern: &Pattern) -> Result<Option<ScalarValue>> {
         let text = self.text("text");
         let start = self.column("start").and_then(|it| it.as_primitive_opt::<Int64Type>());
         let Ok(skipped) =
@@ -201,18 +180,19 @@ impl<'a> Row<'a> {
             return fail(ErrorKind::Invalid, "the first position in a text is 1");
         };
         let start = text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(skipped);
-        let mut matches = matches(regex, text, start);
+        let mut matches = matches(pattern, text, start);
         Ok(Some(match self.kind {
-            Kind::Like => regex.is_match(text).into(),
+            Kind::Like => pattern.is_match(text).into(),
             Kind::Count => (matches.count() as i64).into(),
             Kind::Position => {
-                let before = matches.next().map(|it| &text[..it.get_match().start()]);
-                before.map_or(0, |it| it.chars().count() as i64 + 1).into()
+                matches.next().map_or(0, |it| text[..it.start].chars().count() as i64 + 1).into()
             }
             Kind::Match => {
                 let Some(found) = matches.next() else { return Ok(None) };
-                let groups = found.iter().skip(usize::from(found.len() > 1));
-                let groups: Vec<_> = groups.map(|it| it.map(|it| it.as_str()).into()).collect();
+                let mut groups = pattern.groups(text, found.clone());
+                groups.extend(groups.is_empty().then_some(Some(found)));
+                let groups: Vec<_> =
+                    groups.into_iter().map(|it| it.map(|it| &text[it]).into()).collect();
                 ScalarValue::List(ScalarValue::new_list_nullable(&groups, &DataType::Utf8))
             }
             Kind::Replace => {
@@ -220,43 +200,44 @@ impl<'a> Row<'a> {
                 for found in
                     matches.take(if self.text("flags").contains('g') { usize::MAX } else { 1 })
                 {
-                    result.push_str(&text[done..found.get_match().start()]);
-                    expand(self.text("replacement"), &found, &mut result);
-                    done = found.get_match().end();
+                    result.push_str(&text[done..found.start]);
+                    done = found.end;
+                    self.expand(pattern, found, &mut result);
                 }
                 (result + &text[done..]).into()
             }
         }))
     }
-}
 
-/// Unlike the library's iterator, this also finds an empty match right after another.
-fn matches<'t>(
-    regex: &Regex,
-    text: &'t str,
-    mut next: Option<usize>,
-) -> impl Iterator<Item = Captures<'t>> {
-    std::iter::from_fn(move || {
-        let found = regex.captures_at(text, next?)?;
-        let end = found.get_match().end();
-        next = match found.get_match().is_empty() {
-            true => text[end..].chars().next().map(|it| end + it.len_utf8()),
-            false => Some(end),
-        };
-        Some(found)
-    })
-}
-
-/// Writes a replacement, in which `\1` to `\9` are groups, `\&` is the match, and `\\` is a backslash.
-fn expand(replacement: &str, found: &Captures, result: &mut String) {
-    let mut letters = replacement.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letters.next_if(|next| letter == '\\' && matches!(next, '1'..='9' | '&' | '\\')) {
-            None | Some('\\') => result.push(letter),
-            Some(group) => {
-                let group = found.get(group.to_digit(10).unwrap_or(0) as usize);
-                result.extend(group.map(|it| it.as_str()));
+    /// Writes the replacement, in which `\1` to `\9` are groups, `\&` is the match, and `\\` is a backslash.
+    fn expand(&self, pattern: &Pattern, found: Range<usize>, result: &mut String) {
+        let (text, mut letters) = (self.text("text"), self.text("replacement").chars().peekable());
+        let groups = LazyCell::new(|| pattern.groups(text, found.clone()));
+        while let Some(letter) = letters.next() {
+            match letters.next_if(|next| letter == '\\' && matches!(next, '1'..='9' | '&' | '\\')) {
+                None | Some('\\') => result.push(letter),
+                Some('&') => result.push_str(&text[found.clone()]),
+                Some(digit) => {
+                    let group = groups.get(digit as usize - '1' as usize).cloned().flatten();
+                    result.extend(group.map(|it| &text[it]));
+                }
             }
         }
     }
+}
+
+/// An empty match may follow right after another match.
+fn matches(
+    pattern: &Pattern,
+    text: &str,
+    mut next: Option<usize>,
+) -> impl Iterator<Item = Range<usize>> {
+    std::iter::from_fn(move || {
+        let found = pattern.find(text, next?)?;
+        next = match found.is_empty() {
+            true => text[found.end..].chars().next().map(|it| found.end + it.len_utf8()),
+            false => Some(found.end),
+        };
+        Some(found)
+    })
 }

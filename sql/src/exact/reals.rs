@@ -1,8 +1,7 @@
 //! A `real` beside other numbers.
 //!
 //! As in PostgreSQL ("Type Conversion" in its manual), values that stand for each other become `real`, unless
-//! one is a `float8`, and the operands of an operator become `float8`. DataFusion does the opposite for integers,
-//! and reads each literal with a fraction as a `float8`.
+//! one is a `float8`, and the operands of an operator become `float8`. DataFusion does the opposite for integers.
 
 use datafusion::arrow::datatypes::DataType::{self, Float32, Float64};
 use datafusion::common::DFSchema;
@@ -13,8 +12,7 @@ use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, cast};
 
 use super::Rewritten;
-use super::floats::{leaves, operands};
-use super::mixed::is_float;
+use super::floats::operands;
 
 /// Runs before the rules that make a `float8` of a numeric.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
@@ -84,20 +82,13 @@ pub(super) fn narrow(mut values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bo
     if !has_real(values.iter().map(|it| &**it), inputs)? {
         return Ok(false);
     }
-    for value in &mut values {
-        if value.get_type(inputs)? == Float64 && has_float(value, inputs)? {
+    for value in &values {
+        if value.get_type(inputs)? == Float64 {
             return Ok(false);
         }
     }
     values.iter_mut().for_each(|value| read_quoted(value));
     convert(values, |_| true, Float32, inputs).map(|_| true)
-}
-
-/// Whether a value is computed or chosen from a float that is no literal.
-pub(super) fn has_float(value: &mut Expr, inputs: &DFSchema) -> Result<bool> {
-    let mut found = Vec::new();
-    leaves(value, &mut found);
-    found.into_iter().try_fold(false, |has, it| Ok(has || is_float(it, inputs, None)?))
 }
 
 /// Prepares a value and those that it is compared with one by one; whether a `real` has mattered.

@@ -1,5 +1,8 @@
 //! The casts that a user writes.
 
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use datafusion::arrow::datatypes::DataType::Utf8;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr,
@@ -10,7 +13,7 @@ use super::fill;
 use crate::numeric;
 
 /// The text of a literal number, with its sign.
-pub(super) fn number_in(expression: &Expr) -> Option<String> {
+fn number_in(expression: &Expr) -> Option<String> {
     match expression {
         Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
             Some(text.replace('_', ""))
@@ -24,16 +27,9 @@ pub(super) fn number_in(expression: &Expr) -> Option<String> {
     }
 }
 
-pub(super) fn is_large_integer(number: &str) -> bool {
-    !number.contains(['.', 'e', 'E'])
-        && number.parse::<i64>().is_err()
-        && number.parse::<u64>().is_err()
-}
-
-/// Lets a cast read a number from its text, where DataFusion would round it to a float first.
+/// Lets a cast read a number from its text, where no other type holds it.
 pub(super) fn cast_from_text(value: &mut Expr, to: &DataType) {
     let is_decimal = matches!(to, DataType::Numeric(_) | DataType::Decimal(_));
-    let is_inexact = |it: &String| is_large_integer(it) || is_decimal;
     match value {
         Expr::Nested(inner) => cast_from_text(inner, to),
         Expr::Array(array)
@@ -46,7 +42,7 @@ pub(super) fn cast_from_text(value: &mut Expr, to: &DataType) {
             *op = BinaryOperator::LongArrow;
         }
         _ => {
-            if let Some(text) = number_in(value).filter(is_inexact) {
+            if let Some(text) = number_in(value).filter(|it| numeric::parse(it).is_err()) {
                 *value = Expr::value(Value::SingleQuotedString(text));
             }
         }
@@ -72,30 +68,27 @@ fn shortens(to: &DataType) -> bool {
     )
 }
 
-/// Turns literals into casts, where DataFusion would read them inexactly.
-pub(super) fn adapt_literal(literal: &mut Expr) {
-    if let Expr::TypedString(TypedString { data_type, value, .. }) = literal
-        && shortens(data_type)
-        && *data_type != DataType::Char(None)
-    {
-        *literal = cast(Expr::Value(value.clone()), data_type.clone());
-    } else if let Some(text) = number_in(literal).filter(|text| is_long_fraction(text))
-        && let Ok(
-            ScalarValue::Decimal128(_, digits, scale) | ScalarValue::Decimal256(_, digits, scale),
-        ) = numeric::parse(&text)
-    {
-        let to = DataType::Numeric(ExactNumberInfo::PrecisionAndScale(digits.into(), scale.into()));
-        *literal = cast(Expr::value(Value::SingleQuotedString(text)), to);
-        repeat_cast(literal);
+/// Rewrites the literals that DataFusion would read inexactly.
+pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
+    match literal {
+        Expr::TypedString(TypedString { data_type, value, .. }) if shortens(data_type) => {
+            *literal = cast(Expr::Value(value.clone()), data_type.clone());
+        }
+        Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
+            let Ok(digits) =
+                numeric::parse(&text.replace('_', "")).and_then(|it| it.cast_to(&Utf8))
+            else {
+                return Break("a number of more than 76 digits without a type. Add ::float");
+            };
+            // `1e3` would get a negative scale, which Arrow's operators mishandle. The point keeps it a numeric.
+            if text.contains(['e', 'E']) {
+                *text = digits.to_string();
+                text.extend((!text.contains('.')).then_some('.'));
+            }
+        }
+        _ => {}
     }
-}
-
-/// Whether a number has a point, no exponent, and more digits than a float keeps.
-fn is_long_fraction(number: &str) -> bool {
-    let digits = number.trim_end_matches('0').replace(['-', '.'], "");
-    number.contains('.')
-        && !number.contains(['e', 'E'])
-        && digits.trim_start_matches('0').len() > f64::DIGITS as usize
+    Continue(())
 }
 
 /// `None` if the cast is refused.
@@ -117,6 +110,8 @@ pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
                 literal.value = Value::HexStringLiteral(digits.to_owned());
             }
         }
+        // Its padding counts for some functions and not for others.
+        (DataType::Char(_), _) => return None,
         (DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)), _) if shortens(element) => {
             return None;
         }
@@ -124,10 +119,6 @@ pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
         (DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. })), value) => {
             *value = fill(&format!("left($1::text, {length})"), &[value])?;
         }
-        (DataType::Char(Some(CharacterLength::IntegerLength { length, .. })), value) => {
-            *value = fill(&format!("rtrim(left($1::text, {length}))"), &[value])?;
-        }
-        (DataType::Char(None), value) => *value = fill("left($1::text, 1)", &[value])?,
         // DataFusion cuts off the fraction, and that of each time beside the result.
         (&DataType::Timestamp(Some(decimals @ (0 | 3)), zone), value) => {
             let unit = if decimals == 0 { "second" } else { "millisecond" };
@@ -149,5 +140,14 @@ pub(crate) fn repeat_cast(value: &mut Expr) {
             *value = cast(value.clone(), to);
         }
         _ => {}
+    }
+}
+
+/// Gives a literal such as `0.0` the digits of a plain `numeric`, where later values must fit its type.
+pub(super) fn add_room(value: &mut Expr) {
+    if let Some(text) = number_in(value).filter(|it| it.contains('.'))
+        && let Ok(ScalarValue::Decimal128(_, ..=28, ..=10)) = numeric::parse(&text)
+    {
+        *value = cast(value.clone(), DataType::Numeric(ExactNumberInfo::None));
     }
 }

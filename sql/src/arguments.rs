@@ -2,17 +2,20 @@
 
 use std::ops::ControlFlow;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Operator, binary_expr};
+use datafusion::logical_expr::{self, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
-    Expr, ExprWithAlias, FunctionArg, FunctionArgExpr, Statement, TableFactor, Visit, Visitor,
+    self, Expr, ExprWithAlias, FunctionArg, FunctionArgExpr, Statement, TableFactor,
+    TableFunctionArgs, TimezoneInfo, Visit, Visitor, VisitorMut,
 };
 
 use crate::error::refuse;
+use crate::gaps;
 
 /// The arguments that are no literals. They may depend on the time of planning.
 pub(crate) fn computed(statement: &Statement) -> Vec<Expr> {
@@ -44,6 +47,49 @@ impl Visitor for Computed {
     }
 }
 
+/// Casts the dates at both ends of a series to `timestamptz`, as PostgreSQL does.
+pub(crate) fn add_zones(statement: &mut Statement, state: &SessionState) {
+    let _ = ast::VisitMut::visit(statement, &mut Zones(state));
+}
+
+struct Zones<'s>(&'s SessionState);
+
+impl VisitorMut for Zones<'_> {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<()> {
+        use FunctionArg::Unnamed;
+        if let TableFactor::Table { args: Some(TableFunctionArgs { args, .. }), .. }
+        | TableFactor::Function { args, .. } = table
+            && let [Unnamed(FunctionArgExpr::Expr(first)), Unnamed(FunctionArgExpr::Expr(last)), _] =
+                &mut args[..]
+            && [&*first, last].into_iter().all(|end| self.is_date_or_zoned(end))
+        {
+            for end in [first, last] {
+                *end = gaps::cast(end.clone(), ast::DataType::Timestamp(None, TimezoneInfo::Tz));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl Zones<'_> {
+    fn is_date_or_zoned(&self, value: &Expr) -> bool {
+        let of = plan(value.clone(), self.0).and_then(|it| true_type(it, self.0));
+        matches!(of, Ok(DataType::Date32 | DataType::Timestamp(_, Some(_))))
+    }
+}
+
+fn plan(expr: Expr, state: &SessionState) -> Result<logical_expr::Expr> {
+    state.create_logical_expr_from_sql_expr(ExprWithAlias { expr, alias: None }, &DFSchema::empty())
+}
+
+/// The type that a constant would have in a `SELECT`.
+fn true_type(value: logical_expr::Expr, state: &SessionState) -> Result<DataType> {
+    let exact = state.optimize(&LogicalPlanBuilder::empty(true).project([value])?.build()?)?;
+    Ok(exact.schema().field(0).data_type().clone())
+}
+
 /// Refuses an argument whose value would be another one in a `SELECT`.
 pub(crate) fn check(statement: &Statement, state: &SessionState) -> Result<()> {
     for expr in computed(statement) {
@@ -51,17 +97,13 @@ pub(crate) fn check(statement: &Statement, state: &SessionState) -> Result<()> {
             .with_config_options(state.config_options().clone())
             .with_query_execution_start_time(state.execution_props().query_execution_start_time);
         let (simplifier, none) = (ExprSimplifier::new(context.build()), DFSchema::empty());
-        let planned =
-            state.create_logical_expr_from_sql_expr(ExprWithAlias { expr, alias: None }, &none);
         // The planner explains arguments that are no constants.
-        let Ok(value) = planned else { continue };
+        let Ok(value) = plan(expr, state) else { continue };
         let early = simplifier.simplify(simplifier.coerce(value.clone(), &none)?)?;
         if early.as_literal().is_none() {
             continue;
         }
-        let exact =
-            state.optimize(&LogicalPlanBuilder::empty(true).project([value.clone()])?.build()?)?;
-        if exact.schema().fields().iter().any(|field| field.data_type().is_decimal()) {
+        if true_type(value.clone(), state)?.is_decimal() {
             return refuse("a numeric as an argument in FROM. Cast it to bigint");
         }
         let differs = binary_expr(value, Operator::IsDistinctFrom, early);

@@ -5,6 +5,7 @@
 mod aggregates;
 mod arrays;
 mod branches;
+mod bytes;
 mod casts;
 mod floats;
 mod functions;
@@ -14,6 +15,7 @@ mod keys;
 mod lists;
 mod mixed;
 mod nulls;
+mod orders;
 mod parameters;
 mod patterns;
 mod quotients;
@@ -58,8 +60,12 @@ pub(crate) fn register(context: &SessionContext) {
 pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
     let rule = |name, step| Arc::new(EachStep(name, step)) as Rule;
     let first = [rule("loosen_types", branches::loosen), rule("prepare_casts", prepare)];
-    let last = [rule("add_checks", add_checks), rule("compute_keys", keys::compute_first)];
-    [&first, rules, &last].concat()
+    let last = [
+        rule("add_checks", add_checks),
+        rule("keep_order", orders::keep),
+        rule("compute_keys", keys::compute_first),
+    ];
+    [&first[..], rules, &last].concat()
 }
 
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -67,6 +73,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let all = |expression, inputs: &DFSchema| {
         parameters::prepare(expression, inputs)?
             .transform_data(|it| texts::prepare(it, inputs))?
+            .transform_data(|it| bytes::prepare(it, inputs))?
             .transform_data(|it| reals::prepare(it, inputs))?
             .transform_data(|it| floats::prepare(it, inputs))?
             .transform_data(|it| mixed::prepare(it, inputs))?
@@ -95,6 +102,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     };
     node.transform_data(|node| rewrite(node, values))?
         .transform_data(|node| rewrite(node, casts::check))?
+        .transform_data(|node| rewrite(node, bytes::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
         .transform_data(|node| rewrite(node, signs::check))?
         .transform_data(hide_grouping_keys)?

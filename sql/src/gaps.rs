@@ -81,8 +81,17 @@ impl VisitorMut for Adapter {
             );
         }
         casts::adapt_literal(expression)?;
-        if let Expr::Cast { data_type, expr, .. } = expression {
-            casts::cast_from_text(expr, data_type);
+        match expression {
+            Expr::Cast { data_type, expr, .. } => {
+                casts::check(expr, data_type)?;
+                casts::cast_from_text(expr, data_type);
+            }
+            Expr::BinaryOp {
+                left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, ..
+            } => {
+                casts::read_jsonb(left);
+            }
+            _ => {}
         }
         operators::check(expression)
     }
@@ -159,7 +168,7 @@ impl VisitorMut for Adapter {
             }
             Expr::Cast { data_type, expr, .. } => {
                 return casts::adapt(expr, data_type)
-                    .map_or(Break("this cast. Write text for char(n), and leave out the length or precision in an array"), Continue);
+                    .map_or(Break("this cast. Leave out the length or precision"), Continue);
             }
             _ => {
                 arrays::adapt(expression)?;
@@ -220,6 +229,7 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
         }
         SetExpr::Select(select) => {
             select.from.iter().try_for_each(joins::check)?;
+            select.projection.iter().try_for_each(check_alias)?;
             name_calls(&mut select.projection);
         }
         SetExpr::Values(values) => {
@@ -228,6 +238,18 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
         _ => {}
     }
     Continue(())
+}
+
+/// The parser takes the last word of `x ISNULL` and the second half of `'a' 'b'` for the name of the column.
+fn check_alias(item: &SelectItem) -> ControlFlow<&'static str> {
+    let SelectItem::ExprWithAlias { alias, .. } = item else { return Continue(()) };
+    match alias.quote_style {
+        None if alias.value.eq_ignore_ascii_case("isnull") => Break("ISNULL. Write IS NULL"),
+        Some('\'') => Break(
+            "a text after a result column. Join texts with ||, and put names in double quotes",
+        ),
+        _ => Continue(()),
+    }
 }
 
 /// Names the column of `count(*)` by its function, unless another column may have that name.

@@ -122,7 +122,7 @@ impl Session {
         self.state.lock().await.mark_start_execution();
     }
 
-    pub(crate) async fn plan(&self, statement: ast::Statement) -> Result<LogicalPlan> {
+    pub(crate) async fn plan(&self, mut statement: ast::Statement) -> Result<LogicalPlan> {
         let refuse = || {
             fail(
                 ErrorKind::ReadOnly,
@@ -133,6 +133,7 @@ impl Session {
             return refuse();
         }
         let state = self.state.lock().await;
+        arguments::add_zones(&mut statement, &state);
         arguments::check(&statement, &state)?;
         let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
         let reads = SQLOptions::new()

@@ -16,10 +16,12 @@ use datafusion::physical_expr::{EquivalenceProperties, OrderingRequirements, Phy
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, Partitioning, PlanProperties,
 };
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::error::refuse;
 use crate::source::Plan;
@@ -40,9 +42,9 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
         let has = |test: fn(&Expr) -> bool| {
             calls.iter().any(|call| call.exists(|it| Ok(test(it))).unwrap_or(true))
         };
-        match has(relies_on_order) && has(sorts) && is_sorted(input) {
+        match has(relies_on_order) && (has(sorts) || has(becomes_join)) && is_sorted(input) {
             true => refuse(
-                "a call without ORDER BY over a sorted subquery, with PARTITION BY or beside a call that sorts. Repeat the ORDER BY in the call",
+                "a call without ORDER BY over a sorted subquery, with PARTITION BY or beside a subquery or a call that sorts. Repeat the ORDER BY in the call",
             ),
             false => Ok(TreeNodeRecursion::Continue),
         }
@@ -51,7 +53,7 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
 }
 
 /// Whether an `ORDER BY` may still show in the rows of a step.
-fn is_sorted(plan: &LogicalPlan) -> bool {
+pub(crate) fn is_sorted(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Sort(_) | LogicalPlan::Distinct(Distinct::On(_)))
         || plan.inputs().into_iter().any(is_sorted)
 }
@@ -64,6 +66,13 @@ pub(crate) fn sorts(call: &Expr) -> bool {
             !call.params.order_by.is_empty() || !call.params.partition_by.is_empty()
         }
         _ => false,
+    }
+}
+
+pub(crate) fn becomes_join(value: &Expr) -> bool {
+    match value {
+        Expr::ScalarSubquery(query) => !query.outer_ref_columns.is_empty(),
+        other => matches!(other, Expr::InSubquery(_) | Expr::Exists(_)),
     }
 }
 
@@ -102,7 +111,10 @@ impl PhysicalOptimizerRule for KeepSorts {
                 false => Transformed::no(step),
             })
         };
-        plan.map_children(|step| step.transform_up(enclose)).data()
+        match plan.is::<UnionExec>() {
+            true => plan.transform_up(enclose).data(),
+            false => plan.map_children(|step| step.transform_up(enclose)).data(),
+        }
     }
 
     fn name(&self) -> &str {
@@ -150,7 +162,11 @@ impl ExecutionPlan for Fence {
     }
 
     fn required_input_distribution(&self) -> Vec<Distribution> {
-        vec![Distribution::SinglePartition]
+        vec![if self.order.is_some() {
+            Distribution::SinglePartition
+        } else {
+            Distribution::UnspecifiedDistribution
+        }]
     }
 
     fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
@@ -173,7 +189,11 @@ impl ExecutionPlan for Fence {
         Ok(Self::plan(input, self.order.clone()))
     }
 
-    fn execute(&self, part: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        self.input.execute(part, task)
+    /// Reads the parts of a union one after the other. DataFusion would mix their rows.
+    fn execute(&self, _: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (input, count) =
+            (self.input.clone(), self.input.properties().partitioning.partition_count());
+        let parts = stream::iter(0..count).map(move |part| input.execute(part, task.clone()));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts.try_flatten())))
     }
 }

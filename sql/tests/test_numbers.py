@@ -98,8 +98,9 @@ class Numbers(Case):
         self.assert_as_postgresql([(f"{test} {row}",) for test in ["x::int = 1", "x::numeric(10) > 1", "x = '1.260'", "x = '1.259'::numeric(10, 2)"]])
         self.assertEqual(self.it.sql("SELECT 1000::numeric(10) * $1", "0.19"), [("190.00",)])
         self.assertIn("more decimals", self.it.cli("sql", "VALUES (1.00::numeric(10, 2)), ($1)", "0.004", code=2))
-        for test in ["x = '1.259'", "x IN ('1', '1.259')", "x IN ('1.259', '2', '3', '4')", "x > '1.259' || ''"]:
-            self.assertIn("more decimals", self.it.cli("sql", f"SELECT {test} {row}", code=2))
+        tests = ["x = '1.259'", "x IN ('1', '1.259')", "x IN ('1.259', '2', '3', '4')", "(x, 1) = ('1.259', 1)", "coalesce('15', 0.0)"]
+        self.assert_as_postgresql([(f"{test} {row}",) for test in tests])
+        self.assertIn("more decimals", self.it.cli("sql", f"SELECT x > '1.259' || '' {row}", code=2))
         window = "count(*) OVER (ORDER BY x RANGE {} PRECEDING) " + row
         series = "* FROM (WITH RECURSIVE r(i, n) AS (SELECT 1, {} UNION ALL SELECT i + 1, {} FROM r WHERE i < 4) SELECT * FROM r) t"
         self.assert_as_postgresql([
@@ -109,7 +110,7 @@ class Numbers(Case):
             ("'abc'::varchar(2)",), ("'a''''b\\''c'::varchar(9)",), ("timestamp '2020-01-01 00:00:00.7'::timestamp(0)",),
         ])
         self.assert_refused("more decimals", [
-            ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"(x, 1) = ('1.259', 1) {row}",), (f"x = ANY(%s) {row}", ["1.259"]),
+            ("* FROM (VALUES (1.00::numeric(10, 2)), ('0.004')) v",), (f"x = ANY(%s) {row}", ["1.259"]),
             (window.format(0.495),), (series.format("100", "n * 1.055"),),
             ("lead(1::numeric(10, 2), 1, 1.004::numeric) OVER ()",), ("(array[1.6] || 2.6)::int[]",),
         ])
@@ -211,6 +212,25 @@ class Numbers(Case):
         forms = ["(#)::text", "concat(#, NULL)", "concat_ws(',', 1, #)", "'x' || (#)", "array_to_string(array[#, NULL], ',', '*')"]
         self.assert_as_postgresql([(form.replace("#", it),) for form in forms for it in values] + [(r"'\x61'::bytea::text",)])
         self.assert_refused("not supported", [(it,) for it in ["interval '1 day'::text", "concat(array[1])", "'ab'::char(4) ~ 'b$'", "char 'a'"]])
+
+    def test_a_text_is_read_as_bytes_wherever_it_stands(self):
+        values = [r"'a'::bytea = '\x61'", r"bytea '\x6A'", r"'\141\\z'::bytea", r"encode('\x61', 'hex')", r"sha256('\x61')", r"md5('a\b')"]
+        self.assert_as_postgresql([(it,) for it in [*values, "'a'::bytea::text::bytea", r"'a'::bytea UNION SELECT '\x61'"]])
+        self.assert_refused("not supported", [("length('é'::bytea)",), ("string_agg('a'::bytea, ',')",), ("x'41'",)])
+        self.assert_refused("no bytea", [(r"'a\b'::bytea",), (r"'\x6'::bytea",)])
+
+    def test_a_date_becomes_a_time_with_a_zone_where_it_does_in_postgresql(self):
+        values = ["date_trunc('day', #)", "coalesce(#, now())", "CASE WHEN true THEN # ELSE now() END", "nullif(#, now())", "date_bin('1 day', #, #)"]
+        queries = [f"({it})::text" for it in values] + ["x::text FROM (SELECT # AS x UNION SELECT now() ORDER BY 1 LIMIT 1) t"]
+        queries += [f"x::text FROM generate_series({it}, #, interval '1 day') t(x)" for it in ["#", "# - interval '1 day'"]]
+        self.assert_as_postgresql([(it.replace("#", "date '2020-01-01'"),) for it in queries])
+
+    def test_a_logarithm_of_a_power_is_whole_and_a_shift_keeps_its_width(self):
+        self.assert_as_postgresql([(it,) for it in ["log(1000)", "floor(log(5, 125))", "log(0.001::float)", "1::int << 31", "1::int << 32"]])
+
+    def test_forms_that_would_be_misread_are_refused(self):
+        values = ["1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", "'{}'::jsonb || '{}'::jsonb", """('{"a": "s"}'::json->'a')::text"""]
+        self.assert_refused("not supported", [(it,) for it in values])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

@@ -82,6 +82,12 @@ class Plans(Case):
         self.assert_refused("not supported", [(f"'a' ~ '{it}'",) for it in [r"\ba", r"(a)\1", "(?=a)", r"\pL", "(?x)a"]])
         self.assert_refused("parentheses", [("'ab' ~ 'a' || 'b'",), ("'a' ~~ 'a' IN (true)",), ("'true' = 'a' ~ 'a'",)])
 
+    def test_a_correlated_subquery_and_a_union_keep_the_order_of_rows(self):
+        rows, least = "(SELECT g FROM generate_series(1, 9) v(g) ORDER BY g DESC) s", "(SELECT min(h) FROM generate_series(1, 6) w(h) WHERE h / 3 = g / 3)"
+        self.assert_as_postgresql([(f"array_agg(g) FROM {rows} WHERE g >= {least}",), (f"g, row_number() OVER (), {least} FROM {rows} LIMIT 5",)])
+        parts = " UNION ALL ".join(f"(SELECT g FROM generate_series({it} + 1, {it} + 30000) v(g) ORDER BY g)" for it in [0, 30000])
+        self.assert_as_postgresql([(f"count(*) FROM (SELECT g - lag(g) OVER () AS step FROM ({parts}) u) t WHERE step <> 1",)])
+
     def test_a_call_that_would_lose_the_order_of_a_subquery_is_refused(self):
         rows = f"FROM (SELECT * FROM {INNER} ORDER BY e) s"
         calls = ["array_agg(e), array_agg(e ORDER BY -e)", "lag(e) OVER (PARTITION BY b)", "sum(e) OVER (ROWS 1 PRECEDING), rank() OVER (ORDER BY b)"]

@@ -5,7 +5,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRewriter};
 use datafusion::error::Result;
 use datafusion::functions::math::expr_fn::{random, round};
-use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, TryCast, cast, lit};
+use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, Operator, TryCast, cast, lit};
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::{Check, fitting};
@@ -44,6 +44,22 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             return expression.map_children(sign);
         }
         Expr::Negative(_) => return expression.map_children(sign),
+        // The count would widen an `int`.
+        Expr::BinaryExpr(shift)
+            if matches!(shift.op, Operator::BitwiseShiftLeft | Operator::BitwiseShiftRight)
+                && let of @ (DataType::Int16 | DataType::Int32) =
+                    shift.left.get_type(inputs)? =>
+        {
+            let operands =
+                expression.map_children(|it| Ok(Transformed::yes(cast(it, DataType::Int32))))?;
+            return Ok(operands.update_data(|shift| cast(shift, of)));
+        }
+        Expr::ScalarFunction(call) if call.name() == "log" => {
+            let base = (call.args.len() == 1).then(|| lit(10));
+            let operands =
+                base.into_iter().chain(call.args.drain(..)).map(|it| cast(it, DataType::Float64));
+            expression = Check::Logarithm.of(operands.collect::<Vec<_>>());
+        }
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
             if holds(field.data_type(), DataType::is_numeric) =>
         {

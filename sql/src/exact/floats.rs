@@ -4,9 +4,10 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, ExprSchemable, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast, lit};
 
 use super::Rewritten;
+use crate::numeric;
 
 /// The operands that get a common type.
 pub(super) fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
@@ -31,22 +32,28 @@ pub(super) fn operands(expression: &mut Expr) -> Vec<&mut Expr> {
     }
 }
 
-/// Casts the numerics beside a float.
+/// Casts the numerics beside a float, and reads the quoted numbers beside a numeric.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     // The types of conditions are known, and a long chain of them would be typed again and again.
     let is_logic = matches!(&expression, Expr::BinaryExpr(both) if both.op.is_logic_operator());
     let is_test = matches!(&expression, Expr::BinaryExpr(both) if both.op.negate().is_some())
         || matches!(expression, Expr::Between(_) | Expr::InList(_));
+    let is_text =
+        matches!(&expression, Expr::BinaryExpr(both) if both.op == Operator::StringConcat);
     let values = operands(&mut expression);
-    if is_logic
-        || !has(&values, DataType::is_decimal, inputs)?
-        || !(has(&values, DataType::is_floating, inputs)? || is_test && reads_text(&values, inputs))
-    {
+    if is_logic || is_text || !has(&values, DataType::is_decimal, inputs)? {
         return Ok(Transformed::no(expression));
     }
+    let has_float =
+        has(&values, DataType::is_floating, inputs)? || is_test && reads_text(&values, inputs);
     for value in values {
-        if value.get_type(inputs)?.is_decimal() {
+        if has_float && value.get_type(inputs)?.is_decimal() {
             *value = cast(value.clone(), DataType::Float64);
+        } else if !has_float
+            && let Some(text) = value.as_literal().and_then(|it| it.try_as_str()?)
+        {
+            // DataFusion would give it only the digits of the value beside it.
+            *value = lit(numeric::parse(text)?);
         }
     }
     Ok(Transformed::yes(expression))

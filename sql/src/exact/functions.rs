@@ -15,7 +15,7 @@ use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, aggregates, quotients, signs, texts};
+use super::{UNMERGED, aggregates, bytes, quotients, signs, texts};
 use crate::error::{fail, wrap};
 
 pub(super) fn overflow(of: &DataType) -> DataFusionError {
@@ -69,10 +69,14 @@ pub(super) enum Check {
     Text,
     /// Divides its second operand by its third. Both are numerics, and the first gives the type of the result.
     Quotient,
+    /// Reads a text as PostgreSQL reads a `bytea`.
+    Bytes,
+    /// The logarithm of its second operand to the base of its first. It is whole for a power of the base.
+    Logarithm,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 20] = [
+    pub(super) const ALL: [Self; 22] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -93,6 +97,8 @@ impl Check {
         Self::Finite,
         Self::Text,
         Self::Quotient,
+        Self::Bytes,
+        Self::Logarithm,
     ];
 
     fn name(self) -> &'static str {
@@ -117,6 +123,8 @@ impl Check {
             Self::Finite => "checked_finite",
             Self::Text => "as_text",
             Self::Quotient => "checked_quotient",
+            Self::Bytes => "as_bytes",
+            Self::Logarithm => "exact_log",
         }
     }
 
@@ -176,6 +184,7 @@ impl ScalarUDFImpl for Checked {
         };
         let of = match self.0 {
             Check::Plain => DataType::Utf8,
+            Check::Bytes => DataType::Binary,
             Check::Text => texts::result_type(first.data_type()),
             Check::Unknown => DataType::Boolean,
             Check::Nanoseconds => DataType::Int64,
@@ -208,6 +217,14 @@ impl ScalarUDFImpl for Checked {
                 let [left, right] = [left, right].map(|it| it.to_array(call.number_rows));
                 return Ok(quotients::compute(&left?, &right?, call.return_type())?.into());
             }
+            (Check::Bytes, [text]) => {
+                return Ok(bytes::read(&text.to_array(call.number_rows)?)?.into());
+            }
+            (Check::Logarithm, [base, value]) => Ok(kernels::logarithm(
+                &base.to_array(call.number_rows)?,
+                &value.to_array(call.number_rows)?,
+            )?
+            .into()),
             (Check::Fits, [value, like]) => {
                 kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
                 Ok(value.clone())

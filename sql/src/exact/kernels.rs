@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::arrow::compute::{CastOptions, binary, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Int64Type, IntervalMonthDayNano,
+    DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, IntervalUnit,
 };
 use datafusion::arrow::error::ArrowError;
@@ -92,6 +92,20 @@ pub(super) fn plain(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         )
     });
     Ok(Arc::new(texts.collect::<StringArray>()))
+}
+
+/// A quotient of two logarithms may miss a whole result, and `floor` would then be one too low.
+pub(super) fn logarithm(bases: &ArrayRef, values: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let [bases, values] =
+        [bases, values].map(|it| cast_with_options(it, &DataType::Float64, &STRICT));
+    let (bases, values) = (bases?, values?);
+    let logarithm = |base: f64, value: f64| {
+        let near = value.log10() / base.log10();
+        if near.is_finite() && base.powf(near.round()) == value { near.round() } else { near }
+    };
+    let (bases, values) =
+        (bases.as_primitive::<Float64Type>(), values.as_primitive::<Float64Type>());
+    Ok(Arc::new(binary::<_, _, _, Float64Type>(bases, values, logarithm)?))
 }
 
 pub(super) fn normalize(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {

@@ -14,7 +14,8 @@ use datafusion::logical_expr::{
 
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 
-use super::{Rewritten, reals};
+use super::floats::operands;
+use super::{Rewritten, reals, times};
 
 fn type_at(plan: &LogicalPlan, at: usize) -> &DataType {
     plan.schema().field(at).data_type()
@@ -60,7 +61,10 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         _ => false,
     };
-    Ok(Transformed::new_transformed(expression, has_changed))
+    let is_choice = matches!(&expression, Expr::Case(_))
+        || matches!(&expression, Expr::ScalarFunction(call) if call.name() != "nullif");
+    let has_zones = is_choice && times::unify(operands(&mut expression), inputs)?;
+    Ok(Transformed::new_transformed(expression, has_changed || has_zones))
 }
 
 /// Runs before a step gets the common types of its rows or inputs.
@@ -69,7 +73,7 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
     match &mut node {
         LogicalPlan::Values(step) => {
             for at in columns {
-                for rule in [reals::narrow, unify] {
+                for rule in [reals::narrow, unify, times::unify] {
                     rule(
                         step.values.iter_mut().map(|row| &mut row[at]).collect(),
                         &DFSchema::empty(),
@@ -115,6 +119,9 @@ fn exception(inputs: &[Arc<LogicalPlan>], at: usize) -> Option<DataType> {
     }
     if types().any(DataType::is_decimal) && floats().next().is_some() {
         return Some(DataType::Float64);
+    }
+    if types().any(|of| *of == DataType::Date32) {
+        return times::zoned(types());
     }
     // It would turn numbers into texts to unite them with '10'.
     let is_quoted = |input: &LogicalPlan| {

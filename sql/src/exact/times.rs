@@ -3,7 +3,7 @@
 use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::functions::datetime::expr_fn::date_part;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast, lit};
@@ -11,6 +11,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast, lit};
 use super::functions::Check;
 use super::{Rewritten, has};
 use crate::error::refuse;
+use crate::tables::UTC;
 
 const TIME: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
@@ -40,14 +41,23 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     }
     let date = match &mut expression {
         Expr::ScalarFunction(call) if call.name() == "date_bin" => {
+            add_zones(call.args.iter_mut().collect(), inputs, true)?;
             let operands = call.args.clone();
             return Ok(Transformed::yes(Check::Bin.of([vec![expression], operands].concat())));
         }
-        Expr::ScalarFunction(call) if matches!(call.name(), "generate_series" | "range") => {
-            return expression.map_children(|end| match end.get_type(inputs)? {
-                DataType::Date32 => Ok(Transformed::yes(cast(end, TIME))),
-                _ => Ok(Transformed::no(end)),
-            });
+        Expr::ScalarFunction(call)
+            if matches!(call.name(), "generate_series" | "range" | "date_trunc") =>
+        {
+            let has_changed = add_zones(call.args.iter_mut().collect(), inputs, true)?;
+            return Ok(Transformed::new_transformed(expression, has_changed));
+        }
+        // It returns its first argument, and DataFusion would widen that.
+        Expr::ScalarFunction(call)
+            if let ("nullif", [first, _]) = (call.name(), &call.args[..])
+                && let of @ (DataType::Date32 | DataType::Timestamp(_, None)) =
+                    first.get_type(inputs)? =>
+        {
+            return Ok(Transformed::yes(cast(expression, of)));
         }
         Expr::BinaryExpr(both) if both.op.is_numerical_operators() => {
             match (both.left.get_type(inputs)?, both.right.get_type(inputs)?) {
@@ -60,6 +70,30 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     };
     *date = cast(date.clone(), TIME);
     Ok(Transformed::yes(expression))
+}
+
+/// The common type of dates and times in PostgreSQL, if one has a zone. DataFusion would drop it for a date.
+pub(super) fn zoned<'t>(mut types: impl Iterator<Item = &'t DataType>) -> Option<DataType> {
+    types.find(|of| matches!(of, DataType::Timestamp(_, Some(_)))).cloned()
+}
+
+/// Casts the dates beside a time with a zone; whether there were some.
+pub(super) fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
+    add_zones(values, inputs, false)
+}
+
+/// With `prefers_zone`, dates get one also if no time stands beside them.
+fn add_zones(values: Vec<&mut Expr>, inputs: &DFSchema, prefers_zone: bool) -> Result<bool> {
+    let types: Vec<_> = values.iter().map(|it| it.get_type(inputs)).collect::<Result<_>>()?;
+    let time = types.iter().find(|of| matches!(of, DataType::Timestamp(..))).cloned();
+    let default = || time.unwrap_or(DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())));
+    let Some(to) = zoned(types.iter()).or_else(|| prefers_zone.then(default)) else {
+        return Ok(false);
+    };
+    for (value, _) in values.into_iter().zip(&types).filter(|(_, of)| **of == DataType::Date32) {
+        *value = cast(std::mem::take(value), to.clone());
+    }
+    Ok(types.contains(&DataType::Date32))
 }
 
 fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {

@@ -6,7 +6,7 @@ use datafusion::arrow::datatypes::DataType::Utf8;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr,
-    TypedString, UnaryOperator, Value, ValueWithSpan,
+    ObjectName, TypedString, UnaryOperator, Value, ValueWithSpan,
 };
 
 use super::fill;
@@ -74,6 +74,9 @@ pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
         Expr::TypedString(TypedString { data_type, value, .. }) if shortens(data_type) => {
             *literal = cast(Expr::Value(value.clone()), data_type.clone());
         }
+        Expr::Value(ValueWithSpan { value: Value::HexStringLiteral(_), .. }) => {
+            return Break(r"a string of bits, or a number in hex. For bytes, write '\x41'::bytea");
+        }
         Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
             let Ok(digits) =
                 numeric::parse(&text.replace('_', "")).and_then(|it| it.cast_to(&Utf8))
@@ -91,27 +94,53 @@ pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
     Continue(())
 }
 
+/// Refuses the types that DataFusion would take for plain texts.
+pub(super) fn check(value: &Expr, to: &DataType) -> ControlFlow<&'static str> {
+    let is_char = |name: &ObjectName| {
+        let last = name.0.last().and_then(|it| it.as_ident());
+        last.is_some_and(|it| matches!(&*it.value.to_lowercase(), "char" | "bpchar"))
+    };
+    match to {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => check(value, element),
+        DataType::Custom(name, _) if is_char(name) => Break("this type. Write text or varchar"),
+        // Its padding counts for some functions and not for others.
+        DataType::Char(_) => Break("char(n). Write text or varchar(n)"),
+        DataType::JSONB => Break("jsonb, except right before -> and ->>. Write json"),
+        // It would lose the quotes of a string, and be NULL for other values.
+        DataType::Text
+        | DataType::Varchar(_)
+        | DataType::String(_)
+        | DataType::JSON
+        | DataType::Custom(..)
+            if is_json_field(value) =>
+        {
+            Break("a cast of the result of -> to a text. Use ->>")
+        }
+        _ => Continue(()),
+    }
+}
+
+/// A field is the same in `json` and `jsonb`, apart from its spelling.
+pub(super) fn read_jsonb(document: &mut Expr) {
+    match document {
+        Expr::Nested(inner) => read_jsonb(inner),
+        Expr::Cast { data_type: to @ DataType::JSONB, .. } => *to = DataType::JSON,
+        _ => {}
+    }
+}
+
 /// `None` if the cast is refused.
 pub(super) fn adapt(value: &mut Expr, to: &mut DataType) -> Option<()> {
     match (&*to, value) {
         // DataFusion's has only 32 bits.
         (DataType::Float(ExactNumberInfo::None), _) => *to = DataType::DoublePrecision,
-        (DataType::JSON | DataType::JSONB, _) => *to = DataType::Text,
+        (DataType::JSON, _) => *to = DataType::Text,
         // `->` reads numbers only for the larger integers, and would give NULL.
         (DataType::SmallInt(_) | DataType::Int2(_) | DataType::TinyInt(_), value)
             if is_json_field(value) =>
         {
             *value = cast(value.clone(), DataType::BigInt(None));
         }
-        (DataType::Bytea, Expr::Value(literal)) => {
-            if let Value::SingleQuotedString(text) = &literal.value
-                && let Some(digits) = text.strip_prefix("\\x")
-            {
-                literal.value = Value::HexStringLiteral(digits.to_owned());
-            }
-        }
-        // Its padding counts for some functions and not for others.
-        (DataType::Char(_), _) => return None,
         (DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)), _) if shortens(element) => {
             return None;
         }

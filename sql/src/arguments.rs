@@ -47,7 +47,7 @@ impl Visitor for Computed {
     }
 }
 
-/// Casts the dates at both ends of a series to `timestamptz`, as PostgreSQL does.
+/// Casts the ends of a series to `timestamptz` where PostgreSQL does: if one has a zone, or both are dates.
 pub(crate) fn add_zones(statement: &mut Statement, state: &SessionState) {
     let _ = ast::VisitMut::visit(statement, &mut Zones(state));
 }
@@ -63,7 +63,7 @@ impl VisitorMut for Zones<'_> {
         | TableFactor::Function { args, .. } = table
             && let [Unnamed(FunctionArgExpr::Expr(first)), Unnamed(FunctionArgExpr::Expr(last)), _] =
                 &mut args[..]
-            && [&*first, last].into_iter().all(|end| self.is_date_or_zoned(end))
+            && self.needs_zone([first, last])
         {
             for end in [first, last] {
                 *end = gaps::cast(end.clone(), ast::DataType::Timestamp(None, TimezoneInfo::Tz));
@@ -74,9 +74,11 @@ impl VisitorMut for Zones<'_> {
 }
 
 impl Zones<'_> {
-    fn is_date_or_zoned(&self, value: &Expr) -> bool {
-        let of = plan(value.clone(), self.0).and_then(|it| true_type(it, self.0));
-        matches!(of, Ok(DataType::Date32 | DataType::Timestamp(_, Some(_))))
+    fn needs_zone(&self, ends: [&Expr; 2]) -> bool {
+        let types =
+            ends.map(|end| plan(end.clone(), self.0).and_then(|it| true_type(it, self.0)).ok());
+        types.iter().all(|of| *of == Some(DataType::Date32))
+            || types.iter().any(|of| matches!(of, Some(DataType::Timestamp(_, Some(_)))))
     }
 }
 

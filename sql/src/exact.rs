@@ -7,6 +7,7 @@ mod arrays;
 mod branches;
 mod bytes;
 mod casts;
+mod fields;
 mod floats;
 mod functions;
 mod intervals;
@@ -70,6 +71,7 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
 
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
+    fields::ensure_not_compared(&node)?;
     let all = |expression, inputs: &DFSchema| {
         parameters::prepare(expression, inputs)?
             .transform_data(|it| texts::prepare(it, inputs))?
@@ -178,7 +180,11 @@ fn hide_grouping_keys(node: LogicalPlan) -> Rewritten<LogicalPlan> {
 
 fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     let is_integer = |value: &Expr| value.get_type(inputs).map(|of| of.is_integer());
-    let is_decimal = |value: &Expr| value.get_type(inputs).map(|of| of.is_decimal());
+    let has_range = |value: &Expr| {
+        value
+            .get_type(inputs)
+            .map(|of| of.is_decimal() || matches!(of, DataType::Date32 | DataType::Timestamp(..)))
+    };
     Ok(Transformed::yes(match expression {
         // Also for floats: DataFusion cannot plan a window over the negative of a call.
         Expr::Negative(value) if value.get_type(inputs)?.is_numeric() => Check::Negate.of([*value]),
@@ -190,15 +196,11 @@ fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             check.of([*both.left, *both.right])
         }
         Expr::BinaryExpr(ref both)
-            if both.op.is_numerical_operators() && is_decimal(&expression)? =>
+            if both.op.is_numerical_operators() && has_range(&expression)? =>
         {
             Check::Digits.of([expression])
         }
-        Expr::ScalarFunction(ref call)
-            if call.name().starts_with("to_timestamp") || is_decimal(&expression)? =>
-        {
-            Check::Digits.of([expression])
-        }
+        Expr::ScalarFunction(_) if has_range(&expression)? => Check::Digits.of([expression]),
         other => return Ok(Transformed::no(other)),
     }))
 }

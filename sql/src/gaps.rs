@@ -132,6 +132,12 @@ impl VisitorMut for Adapter {
             } => {
                 return Break("#> and #>>. Write the path as value->'a'->>'b'");
             }
+            // It would miss the elements of an array.
+            Expr::BinaryOp { op: BinaryOperator::Question, .. } => {
+                return Break(
+                    "the operator ?. For the key of an object, write json_contains(value, 'key')",
+                );
+            }
             Expr::AtTimeZone { timestamp, time_zone } => {
                 let template = format!("{}($1, $1 AT TIME ZONE $2)", AtTimeZone::NAME);
                 let Some(call) = fill(&template, &[timestamp, time_zone]) else {

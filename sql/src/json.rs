@@ -1,11 +1,12 @@
 //! Makes `->` fail for an integer beyond 64 bits, and its cast to an integer for a fraction. The library
-//! gives `NULL`, as for a missing field.
+//! gives `NULL`, as for a missing field. `->` and `->>` also fail where it would take `'1'` for a position.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
@@ -14,14 +15,24 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
-use datafusion_functions_json::udfs::{json_as_text_udf, json_get_int_udf, json_get_udf};
+use datafusion_functions_json::udfs::{
+    json_as_text_udf, json_contains_udf, json_get_bool_udf, json_get_float_udf, json_get_int_udf,
+    json_get_str_udf, json_get_udf,
+};
 use net_sql_wire::ErrorKind;
 
 use crate::error::fail;
 
-/// The functions for `->`, and for its cast to an integer.
-fn unchecked() -> [Arc<ScalarUDF>; 2] {
-    [json_get_udf(), json_get_int_udf()]
+/// The functions for `->`, for `->>` and for their casts.
+fn unchecked() -> [Arc<ScalarUDF>; 6] {
+    [
+        json_get_udf(),
+        json_get_int_udf(),
+        json_get_float_udf(),
+        json_get_bool_udf(),
+        json_get_str_udf(),
+        json_as_text_udf(),
+    ]
 }
 
 /// Plans that travel to logs name their functions, so the checked ones keep their names.
@@ -48,6 +59,10 @@ impl ScalarUDFImpl for Checked {
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let (values, rows) = (self.0.invoke_with_args(call.clone())?, call.number_rows);
+        ensure_no_position(&call)?;
+        if ![json_get_udf(), json_get_int_udf()].contains(&self.0) {
+            return Ok(values);
+        }
         let Some(nulls) = values.to_array(rows)?.logical_nulls().filter(|it| it.null_count() > 0)
         else {
             return Ok(values);
@@ -69,6 +84,39 @@ impl ScalarUDFImpl for Checked {
             false => Ok(values),
         }
     }
+}
+
+/// Fails if a key that spells a number meets an array.
+fn ensure_no_position(call: &ScalarFunctionArgs) -> Result<()> {
+    let is_number = |key: Option<&str>| key.is_some_and(|it| it.parse::<i64>().is_ok());
+    for (at, key) in
+        call.args.iter().enumerate().skip(1).filter(|(_, key)| key.data_type().is_string())
+    {
+        if matches!(key, ColumnarValue::Scalar(key) if !is_number(key.try_as_str().flatten())) {
+            continue;
+        }
+        let args = [&call.args[..at], &[ScalarValue::Int64(Some(0)).into()]].concat();
+        let return_field = Field::new("", DataType::Boolean, true).into();
+        let arrays = json_contains_udf().invoke_with_args(ScalarFunctionArgs {
+            args,
+            return_field,
+            ..call.clone()
+        })?;
+        let (arrays, keys) = (arrays.to_array(call.number_rows)?, key.to_array(call.number_rows)?);
+        let (arrays, keys) = (cast(&arrays, &DataType::Boolean)?, cast(&keys, &DataType::Utf8)?);
+        if arrays
+            .as_boolean()
+            .iter()
+            .zip(keys.as_string::<i32>())
+            .any(|(is_array, key)| is_array == Some(true) && is_number(key))
+        {
+            return fail(
+                ErrorKind::Invalid,
+                "a position in an array of JSON is an integer. Write ->>1, not ->>'1'",
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Runs after the library has joined the steps of each path.

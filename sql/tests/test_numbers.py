@@ -223,7 +223,10 @@ class Numbers(Case):
         values = ["date_trunc('day', #)", "coalesce(#, now())", "CASE WHEN true THEN # ELSE now() END", "nullif(#, now())", "date_bin('1 day', #, #)"]
         queries = [f"({it})::text" for it in values] + ["x::text FROM (SELECT # AS x UNION SELECT now() ORDER BY 1 LIMIT 1) t"]
         queries += [f"x::text FROM generate_series({it}, #, interval '1 day') t(x)" for it in ["#", "# - interval '1 day'"]]
+        series = "generate_series(#::timestamp, #::timestamptz, interval '1 day')"
+        queries += [f"x::text FROM {series} t(x)", f"x::text FROM (SELECT {series} AS x) t"]
         self.assert_as_postgresql([(it.replace("#", "date '2020-01-01'"),) for it in queries])
+        self.assert_refused("one type", [("lag(current_date, 1, timestamptz '2020-01-01 00:00:00+00') OVER ()",)])
 
     def test_a_logarithm_of_a_power_is_whole_and_a_shift_keeps_its_width(self):
         self.assert_as_postgresql([(it,) for it in ["log(1000)", "floor(log(5, 125))", "log(0.001::float)", "1::int << 31", "1::int << 32"]])
@@ -231,6 +234,24 @@ class Numbers(Case):
     def test_forms_that_would_be_misread_are_refused(self):
         values = ["1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", "'{}'::jsonb || '{}'::jsonb", """('{"a": "s"}'::json->'a')::text"""]
         self.assert_refused("not supported", [(it,) for it in values])
+
+    def test_the_result_of_an_arrow_is_never_compared(self):
+        rows = """FROM (SELECT j->'a' AS a, j->'b' AS b FROM (VALUES ('{"a": 9.5, "b": 10}')) v(j)) t"""
+        queries = ["a > b #", "a # ORDER BY 1", "DISTINCT a #", "1 # GROUP BY a", "count(DISTINCT a) #", "rank() OVER (ORDER BY a) #"]
+        queries += ["a # EXCEPT SELECT b #", "1 # WHERE a IN (SELECT b #)", "max(a) #"]
+        self.assert_refused("result of ->", [(it.replace("#", rows),) for it in queries])
+        self.assert_refused("json_contains", [("""'["x"]' ? 'x'""",)])
+        self.assert_refused("is an integer", [("'[1, 2]'->>'1'",), ("""('{"a": [1, 2]}'->'a'->'1')::float""",)])
+        self.assert_as_postgresql([("""'{"1": [7, 8]}'::json->'1'->>1""",), ("""count('{"a": 1}'::json->'a')""",)])
+
+    def test_base64_is_padded_and_has_lines(self):
+        texts = "FROM (SELECT n, repeat('a', n::int)::bytea AS b FROM generate_series(0, 120) s(n)) t ORDER BY n"
+        self.assert_as_postgresql([(f"{it} {texts}",) for it in ["encode(b, 'base64')", "decode(encode(b, 'base64'), 'base64')"]])
+
+    def test_a_date_has_a_year_from_1_to_9999(self):
+        self.assert_as_postgresql([("date '9999-12-30' + 1",), ("date '0001-01-02' - 1",)])
+        values = ["date '9999-12-31' + 1", "date '0001-01-01' - 1", "make_date(-1, 1, 1)", "date '0001-01-01' - interval '1 second'"]
+        self.assert_refused("has overflowed", [(it,) for it in values])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

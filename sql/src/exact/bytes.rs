@@ -13,7 +13,7 @@ use datafusion::logical_expr::{self as plan, Cast, Expr, ExprSchemable, TryCast,
 use net_sql_wire::ErrorKind;
 
 use super::functions::Check;
-use super::{Rewritten, holds};
+use super::{Rewritten, holds, patterns};
 use crate::error::{fail, refuse};
 
 /// Runs before DataFusion adds its casts.
@@ -21,6 +21,17 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     let Expr::ScalarFunction(call) = &mut expression else {
         return Ok(Transformed::no(expression));
     };
+    if let ("encode" | "decode", [_, format]) = (call.name(), &call.args[..])
+        && format.as_literal().is_none()
+    {
+        return refuse("a computed format in encode or decode. Write 'hex' or 'base64'");
+    }
+    if let ("decode", [text, format]) = (call.func.name(), &mut call.args[..])
+        && *format == lit("base64")
+    {
+        *text = replace(std::mem::take(text), lit("\n"), lit(""));
+        return Ok(Transformed::yes(expression));
+    }
     let takes_bytes = call.name() == "encode" || call.name().starts_with("sha");
     let Some(value) = call.args.first_mut().filter(|_| takes_bytes) else {
         return Ok(Transformed::no(expression));
@@ -31,6 +42,13 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             *value = replace(std::mem::take(value), lit(r"\"), lit(r"\\"));
         }
         *value = plan::cast(std::mem::take(value), DataType::Binary);
+    }
+    // PostgreSQL pads, and breaks lines as MIME does (RFC 2045).
+    if let [_, format] = &mut call.args[..]
+        && *format == lit("base64")
+    {
+        *format = lit("base64pad");
+        expression = patterns::replace_all(expression, "[^=]{76}", "\\&\n");
     }
     Ok(Transformed::yes(expression))
 }

@@ -24,6 +24,7 @@ pub(super) fn overflow(of: &DataType) -> DataFusionError {
         DataType::Duration(_) | DataType::Interval(_) => {
             "an interval has overflowed. Compute with extract(epoch FROM ..) of each time"
         }
+        DataType::Date32 => "a date has overflowed. Its year must lie between 1 and 9999",
         DataType::Timestamp(..) => "a time has overflowed. Its year must lie between 1678 and 2261",
         _ if of.is_decimal() => "a numeric has overflowed. Cast its inputs to numeric(76) or float",
         _ => "an integer has overflowed. Cast its inputs to numeric(38) or float",
@@ -37,7 +38,7 @@ pub(super) enum Check {
     Subtract,
     Multiply,
     Negate,
-    /// Passes a value on, unless it is a decimal with more digits than its type, or a time cut to its range.
+    /// Passes a value on, unless it is a decimal with more digits than its type, or a time beyond its range.
     Digits,
     /// Passes a value on, unless a cast to the type of the second operand would round it.
     Fits,

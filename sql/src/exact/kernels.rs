@@ -1,16 +1,19 @@
 //! What the functions of [`super::functions`] do with arrays.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use datafusion::arrow::compute::{CastOptions, binary, cast_with_options};
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, IntervalMonthDayNano,
-    IntervalMonthDayNanoType, IntervalUnit,
+    IntervalMonthDayNanoType, IntervalUnit, TimeUnit,
 };
 use datafusion::arrow::error::ArrowError;
-use datafusion::arrow::temporal_conversions::{NANOSECONDS, NANOSECONDS_IN_DAY};
+use datafusion::arrow::temporal_conversions::{
+    MICROSECONDS, MILLISECONDS, NANOSECONDS, NANOSECONDS_IN_DAY, SECONDS_IN_DAY,
+};
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
@@ -22,6 +25,9 @@ pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayN
 pub(super) const STRICT: CastOptions =
     CastOptions { safe: false, format_options: FormatOptions::new() };
 
+/// The years 1 to 9999, in days since 1970.
+const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
+
 pub(super) type Kernel = fn(&ArrayRef) -> Result<ArrayRef, ArrowError>;
 
 pub(super) fn check_digits(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
@@ -32,17 +38,31 @@ pub(super) fn check_digits(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         DataType::Decimal256(digits, _) => {
             array.as_primitive::<Decimal256Type>().validate_decimal_precision(digits)?;
         }
-        // A cast from a float stops at the ends of the range.
-        DataType::Timestamp(..) => {
-            let ticks = cast_with_options(array, &DataType::Int64, &STRICT)?;
-            let mut ticks = ticks.as_primitive::<Int64Type>().iter().flatten();
-            if ticks.any(|tick| tick == i64::MIN || tick == i64::MAX) {
-                return Err(ArrowError::ArithmeticOverflow("time".into()));
-            }
+        DataType::Date32 => ensure_known_years(array, 1)?,
+        DataType::Timestamp(unit, _) => {
+            let per_second = match unit {
+                TimeUnit::Second => 1,
+                TimeUnit::Millisecond => MILLISECONDS,
+                TimeUnit::Microsecond => MICROSECONDS,
+                TimeUnit::Nanosecond => NANOSECONDS,
+            };
+            ensure_known_years(array, per_second * SECONDS_IN_DAY)?;
         }
         _ => {}
     }
     Ok(array.clone())
+}
+
+/// Arrow has a year 0, and PostgreSQL has none. A cast from a float stops at the ends of the range of ticks.
+fn ensure_known_years(times: &ArrayRef, ticks_per_day: i64) -> Result<(), ArrowError> {
+    let ticks = cast_with_options(times, &DataType::Int64, &STRICT)?;
+    let is_known = |tick: i64| {
+        tick != i64::MIN && tick != i64::MAX && DAYS.contains(&tick.div_euclid(ticks_per_day))
+    };
+    match ticks.as_primitive::<Int64Type>().iter().flatten().all(is_known) {
+        true => Ok(()),
+        false => Err(ArrowError::ArithmeticOverflow("time".into())),
+    }
 }
 
 /// Fails if a cast to the type would round a value.

@@ -54,6 +54,10 @@ pub(super) fn functions() -> [ScalarUDF; 5] {
     [Kind::Like, Kind::Match, Kind::Replace, Kind::Count, Kind::Position].map(Kind::function)
 }
 
+pub(super) fn replace_all(text: Expr, pattern: &str, replacement: &str) -> Expr {
+    Kind::Replace.function().call(vec![text, lit(pattern), lit(replacement), lit("g")])
+}
+
 /// Makes a call of `~` and its relatives. Plain prefixes stay, because `key ~ '^app/'` narrows a scan.
 pub(super) fn prepare(expression: Expr) -> Transformed<Expr> {
     let Expr::BinaryExpr(test) = &expression else { return Transformed::no(expression) };

@@ -67,7 +67,7 @@ fn ensure_flat(values: &[Expr], inputs: &DFSchema) -> Result<()> {
 }
 
 fn differs(of: &DataType) -> bool {
-    of.is_floating() || of.is_binary() || of.is_temporal()
+    of.is_floating() || of.is_binary() || of.is_temporal() && *of != DataType::Date32
 }
 
 pub(super) fn result_type(of: &DataType) -> DataType {
@@ -97,16 +97,7 @@ pub(super) fn write(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         of if of.is_binary() => each(cast(DataType::Binary)?.as_binary::<i32>(), |it| {
             format!("\\x{}", data_encoding::HEXLOWER.encode(it))
         }),
-        of if of.is_temporal() => {
-            let texts = cast(DataType::Utf8)?;
-            let is_far = |text: &str| text.starts_with(['+', '-']) || text.starts_with("0000");
-            if texts.as_string::<i32>().iter().flatten().any(is_far) {
-                return Err(ArrowError::CastError(
-                    "a time as a text needs a year from 1 to 9999".into(),
-                ));
-            }
-            each(texts.as_string::<i32>(), time)
-        }
+        of if of.is_temporal() => each(cast(DataType::Utf8)?.as_string::<i32>(), time),
         other => return Err(ArrowError::CastError(format!("{other} has no form as a text"))),
     })
 }

@@ -77,7 +77,7 @@ pub(super) fn zoned<'t>(mut types: impl Iterator<Item = &'t DataType>) -> Option
     types.find(|of| matches!(of, DataType::Timestamp(_, Some(_)))).cloned()
 }
 
-/// Casts the dates beside a time with a zone; whether there were some.
+/// Gives dates and times the zone of a time beside them; whether there is one.
 pub(super) fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
     add_zones(values, inputs, false)
 }
@@ -90,10 +90,17 @@ fn add_zones(values: Vec<&mut Expr>, inputs: &DFSchema, prefers_zone: bool) -> R
     let Some(to) = zoned(types.iter()).or_else(|| prefers_zone.then(default)) else {
         return Ok(false);
     };
-    for (value, _) in values.into_iter().zip(&types).filter(|(_, of)| **of == DataType::Date32) {
-        *value = cast(std::mem::take(value), to.clone());
+    for (value, of) in values.into_iter().zip(&types) {
+        let to = match (of, &to) {
+            (DataType::Date32, _) => to.clone(),
+            (DataType::Timestamp(unit, None), DataType::Timestamp(_, zone)) => {
+                DataType::Timestamp(*unit, zone.clone())
+            }
+            _ => continue,
+        };
+        *value = cast(std::mem::take(value), to);
     }
-    Ok(types.contains(&DataType::Date32))
+    Ok(true)
 }
 
 fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {

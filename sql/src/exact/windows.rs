@@ -85,6 +85,15 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
             if of.is_integer() && own.is_numeric() && !own.is_integer() {
                 return refuse("a default with decimals for integers. Cast the values");
             }
+            // PostgreSQL would widen the values, or read the text as bytes.
+            let is_wider = match (&of, &own) {
+                (DataType::Date32, DataType::Timestamp(..)) => true,
+                (DataType::Timestamp(_, None), DataType::Timestamp(_, Some(_))) => true,
+                _ => of.is_binary() && own.is_string(),
+            };
+            if is_wider {
+                return refuse("this default of lag or lead. Give it and the values one type");
+            }
             ensure_fits(&default.to_array()?, &of)?;
         }
     }

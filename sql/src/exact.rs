@@ -43,6 +43,7 @@ use datafusion::prelude::SessionContext;
 
 use functions::Check;
 pub(crate) use parameters::type_parameters;
+pub(crate) use times::with_known_rules;
 
 /// The name of a function that returns its argument.
 pub(crate) const UNMERGED: &str = "unmerged";

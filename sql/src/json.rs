@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
@@ -63,6 +63,7 @@ impl ScalarUDFImpl for Checked {
         if ![json_get_udf(), json_get_int_udf()].contains(&self.0) {
             return Ok(values);
         }
+        ensure_finite(&values.to_array(rows)?)?;
         let Some(nulls) = values.to_array(rows)?.logical_nulls().filter(|it| it.null_count() > 0)
         else {
             return Ok(values);
@@ -83,6 +84,20 @@ impl ScalarUDFImpl for Checked {
             ),
             false => Ok(values),
         }
+    }
+}
+
+/// JSON has no infinity, so the library would print `1e400` as `null`.
+fn ensure_finite(fields: &ArrayRef) -> Result<()> {
+    let (Some(fields), DataType::Union(kinds, _)) = (fields.as_union_opt(), fields.data_type())
+    else {
+        return Ok(());
+    };
+    let floats =
+        kinds.iter().filter_map(|(kind, _)| fields.child(kind).as_primitive_opt::<Float64Type>());
+    match floats.flatten().flatten().all(f64::is_finite) {
+        true => Ok(()),
+        false => fail(ErrorKind::Invalid, "-> cannot read this number as a float. Use ->>"),
     }
 }
 

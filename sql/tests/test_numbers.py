@@ -19,7 +19,7 @@ class Numbers(Case):
         ]
         refused = [
             f"{field}->'b'", f"{field}->'b' IS NULL", f"({field}->'b')::bigint", f"{field}#>>'{{c}}'",
-            "1e300", """('{"a": 1.5}'::json->'a')::int""",
+            "1e300", """'{"a": 1e400}'::json->'a'""", """('{"a": 1.5}'::json->'a')::int""",
         ]
         with postgres() as peer, self.it.connect() as own:
             for value in exact:
@@ -252,6 +252,18 @@ class Numbers(Case):
         self.assert_as_postgresql([("date '9999-12-30' + 1",), ("date '0001-01-02' - 1",)])
         values = ["date '9999-12-31' + 1", "date '0001-01-01' - 1", "make_date(-1, 1, 1)", "date '0001-01-01' - interval '1 second'"]
         self.assert_refused("has overflowed", [(it,) for it in values])
+
+    def test_a_default_of_lag_never_narrows_the_common_type(self):
+        wider = ["0.1, 1, 0::float8", "0.1::real, 1, 0::float8", "1::int, 1, 0::bigint", "array[1], 1, array[2.0]"]
+        self.assert_refused("one type", [(f"lag({it}) OVER ()",) for it in wider])
+        same = ["1::int, 1, 0", "1::float, 1, 0.5", "1::real, 1, 0.5", "0.5, 1, 0", "'a'::text, 1, 'b'", "array[1], 1, NULL", "true, 1, false"]
+        self.assert_as_postgresql([(f"lag({it}) OVER ()",) for it in same])
+
+    def test_a_zone_is_refused_where_its_summer_time_is_unknown(self):
+        forms = ["timestamptz '#-07-01 12:00:00+00' AT TIME ZONE 'Europe/Berlin'", "timestamp '#-07-01 12:00:00' AT TIME ZONE 'Europe/Berlin'"]
+        forms += ["'#-07-01 12:00:00 Europe/Berlin'::timestamptz"]
+        self.assert_as_postgresql([(it.replace("#", "2099"),) for it in forms] + [("timestamptz '2200-07-01T12:00:00Z' AT TIME ZONE 'UTC'",)])
+        self.assert_refused("after 2099", [(it.replace("#", "2100"),) for it in forms])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

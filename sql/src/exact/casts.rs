@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, Operator, TryCas
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::{Check, fitting};
-use super::times::is_whole_unit;
+use super::times::{is_whole_unit, with_known_rules};
 use super::windows::constant;
 use super::{Rewritten, holds};
 use crate::error::refuse;
@@ -156,6 +156,9 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         // It would write `[a, ]` for `{a,NULL}`.
         _ if to.is_string() && from.is_nested() => {
             return refuse("an array or row as a text. Use array_to_string");
+        }
+        DataType::Timestamp(..) | DataType::Date32 if from.is_string() => {
+            *value = with_known_rules(value.clone());
         }
         _ if may_round(&from, to) => {
             if !Check::Digits.is(value) {

@@ -15,7 +15,7 @@ use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, aggregates, bytes, quotients, signs, texts};
+use super::{UNMERGED, aggregates, bytes, quotients, signs, texts, times};
 use crate::error::{fail, wrap};
 
 pub(super) fn overflow(of: &DataType) -> DataFusionError {
@@ -74,10 +74,12 @@ pub(super) enum Check {
     Bytes,
     /// The logarithm of its second operand to the base of its first. It is whole for a power of the base.
     Logarithm,
+    /// Passes a time on, or a text with one, unless it needs the rules of a zone for a year that has none.
+    Zone,
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 22] = [
+    pub(super) const ALL: [Self; 23] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
@@ -100,6 +102,7 @@ impl Check {
         Self::Quotient,
         Self::Bytes,
         Self::Logarithm,
+        Self::Zone,
     ];
 
     fn name(self) -> &'static str {
@@ -126,6 +129,7 @@ impl Check {
             Self::Quotient => "checked_quotient",
             Self::Bytes => "as_bytes",
             Self::Logarithm => "exact_log",
+            Self::Zone => "checked_zone",
         }
     }
 
@@ -229,6 +233,10 @@ impl ScalarUDFImpl for Checked {
             (Check::Fits, [value, like]) => {
                 kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
                 Ok(value.clone())
+            }
+            (Check::Zone, [time]) => {
+                times::ensure_known_rules(&time.to_array(call.number_rows)?)?;
+                Ok(time.clone())
             }
             (Check::Finite, [value]) => {
                 aggregates::ensure_finite(&value.to_array(call.number_rows)?)?;

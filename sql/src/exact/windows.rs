@@ -78,26 +78,42 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
         if constant(offset)?.is_some_and(|offset| offset.is_null()) {
             return refuse("NULL as the offset of lag or lead");
         }
-        if let [default] = default
-            && let Some(default) = constant(default)?
+        if let [written] = default
+            && let Some(default) = constant(written)?
         {
-            let (of, own) = (value.get_type(inputs)?, default.data_type());
-            if of.is_integer() && own.is_numeric() && !own.is_integer() {
-                return refuse("a default with decimals for integers. Cast the values");
-            }
-            // PostgreSQL would widen the values, or read the text as bytes.
-            let is_wider = match (&of, &own) {
-                (DataType::Date32, DataType::Timestamp(..)) => true,
-                (DataType::Timestamp(_, None), DataType::Timestamp(_, Some(_))) => true,
-                _ => of.is_binary() && own.is_string(),
-            };
-            if is_wider {
+            let (of, own) = (value.get_type(inputs)?, written.get_type(inputs)?);
+            // PostgreSQL has an `int` for it.
+            let is_small =
+                of.is_integer() && matches!(written.as_literal(), Some(ScalarValue::Int64(_)));
+            if !is_small && !absorbs(&of, &own) {
                 return refuse("this default of lag or lead. Give it and the values one type");
             }
             ensure_fits(&default.to_array()?, &of)?;
         }
     }
     Ok(Transformed::no(expression))
+}
+
+/// Whether the first type is the common type of both in PostgreSQL.
+fn absorbs(of: &DataType, other: &DataType) -> bool {
+    use DataType::{
+        Date32, Duration, Float32, Float64, Int16, Int32, Int64, Interval, List, Null, Timestamp,
+        UInt64,
+    };
+    match (of, other) {
+        (List(of), List(other)) => absorbs(of.data_type(), other.data_type()),
+        (_, Null) | (Int32, Int16) | (Duration(_), Duration(_) | Interval(_)) => true,
+        (Timestamp(..), Date32 | Timestamp(_, None)) | (Timestamp(_, Some(_)), Timestamp(..)) => {
+            true
+        }
+        _ if other.is_string() => !of.is_binary() && !of.is_nested(),
+        (Int64 | UInt64, _) => other.is_integer(),
+        (Float64, _) => other.is_numeric(),
+        _ if of.is_decimal() || *of == Float32 => {
+            of == other || other.is_integer() || other.is_decimal()
+        }
+        _ => of == other,
+    }
 }
 
 pub(super) fn constant(value: &Expr) -> Result<Option<ScalarValue>> {

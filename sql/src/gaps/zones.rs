@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::error::refuse;
+use crate::exact::with_known_rules;
 use crate::tables::UTC;
 
 /// With its own zone, an instant would show that zone's hours to `extract` and `date_trunc`.
@@ -60,6 +61,12 @@ impl ScalarUDFImpl for AtTimeZone {
     ) -> Result<ExprSimplifyResult> {
         let (Some(zoned), [time]) = (arguments.pop(), &arguments[..]) else {
             return refuse(Self::NAME);
+        };
+        let zoned = match context.get_data_type(&zoned)? {
+            DataType::Timestamp(_, Some(zone)) if ![UTC, "UTC"].contains(&&*zone) => {
+                with_known_rules(zoned)
+            }
+            _ => zoned,
         };
         Ok(ExprSimplifyResult::Simplified(match context.get_data_type(time)? {
             DataType::Timestamp(_, None) => cast(zoned, instant()),

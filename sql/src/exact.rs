@@ -15,6 +15,7 @@ mod kernels;
 mod keys;
 mod lists;
 mod mixed;
+mod multiplied;
 mod nulls;
 mod orders;
 mod parameters;
@@ -26,6 +27,7 @@ mod sums;
 mod texts;
 mod times;
 mod windows;
+mod zones;
 
 use std::sync::Arc;
 
@@ -43,7 +45,7 @@ use datafusion::prelude::SessionContext;
 
 use functions::Check;
 pub(crate) use parameters::type_parameters;
-pub(crate) use times::with_known_rules;
+pub(crate) use zones::with_known_rules;
 
 /// The name of a function that returns its argument.
 pub(crate) const UNMERGED: &str = "unmerged";
@@ -52,10 +54,11 @@ type Rule = Arc<dyn AnalyzerRule + Send + Sync>;
 type Rewritten<T> = Result<Transformed<T>>;
 
 /// Plans that travel to logs name their functions, so replicas must know them.
-pub(crate) fn register(context: &SessionContext) {
+pub(crate) fn register(context: &SessionContext) -> Result<()> {
     Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
     patterns::functions().into_iter().for_each(|function| context.register_udf(function));
     aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
+    context.register_relation_planner(Arc::new(multiplied::ForgetKeys::default()))
 }
 
 /// Our rules around those that give operands their common types.
@@ -65,6 +68,7 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
     let last = [
         rule("add_checks", add_checks),
         rule("keep_order", orders::keep),
+        rule("hide_keys", multiplied::hide_keys),
         rule("compute_keys", keys::compute_first),
     ];
     [&first[..], rules, &last].concat()
@@ -106,6 +110,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     node.transform_data(|node| rewrite(node, values))?
         .transform_data(|node| rewrite(node, casts::check))?
         .transform_data(|node| rewrite(node, bytes::check))?
+        .transform_data(|node| rewrite(node, zones::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
         .transform_data(|node| rewrite(node, signs::check))?
         .transform_data(hide_grouping_keys)?

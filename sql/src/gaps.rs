@@ -112,10 +112,13 @@ impl VisitorMut for Adapter {
             }
             // Here DataFusion would give one array.
             Expr::Function(call)
-                if call.name.to_string().eq_ignore_ascii_case("generate_series") =>
+                if matches!(
+                    &*call.name.to_string().to_lowercase().replace('"', ""),
+                    "generate_series" | "json_object_keys"
+                ) =>
             {
                 let Some(rows) = fill("unnest($1)", &[expression]) else {
-                    return Break("generate_series outside of FROM");
+                    return Break("this call outside of FROM");
                 };
                 *expression = rows;
             }

@@ -1,9 +1,10 @@
-//! Makes `->` fail for an integer beyond 64 bits, and its cast to an integer for a fraction. The library
-//! gives `NULL`, as for a missing field. `->` and `->>` also fail where it would take `'1'` for a position.
+//! Lets `->` and `->>` fail where the library would give `NULL`, as for a missing field, or another element: for
+//! numbers that do not fit, for JSON beyond its parser's limits, and for a text as a position.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::common::ScalarValue;
@@ -16,15 +17,20 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
 use datafusion_functions_json::udfs::{
-    json_as_text_udf, json_contains_udf, json_get_bool_udf, json_get_float_udf, json_get_int_udf,
-    json_get_str_udf, json_get_udf,
+    json_as_text_udf, json_contains_udf, json_get_array_udf, json_get_bool_udf, json_get_float_udf,
+    json_get_int_udf, json_get_json_udf, json_get_str_udf, json_get_udf, json_length_udf,
+    json_object_keys_udf,
 };
 use net_sql_wire::ErrorKind;
 
 use crate::error::fail;
 
-/// The functions for `->`, for `->>` and for their casts.
-fn unchecked() -> [Arc<ScalarUDF>; 6] {
+/// The limits of the parser, `jiter`.
+const MAX_DEPTH: usize = 200;
+const MAX_DIGITS: usize = 4_300;
+
+/// The functions that follow a path, among them those for `->`, for `->>` and for their casts.
+fn unchecked() -> [Arc<ScalarUDF>; 11] {
     [
         json_get_udf(),
         json_get_int_udf(),
@@ -32,6 +38,11 @@ fn unchecked() -> [Arc<ScalarUDF>; 6] {
         json_get_bool_udf(),
         json_get_str_udf(),
         json_as_text_udf(),
+        json_contains_udf(),
+        json_get_array_udf(),
+        json_get_json_udf(),
+        json_length_udf(),
+        json_object_keys_udf(),
     ]
 }
 
@@ -60,6 +71,7 @@ impl ScalarUDFImpl for Checked {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let (values, rows) = (self.0.invoke_with_args(call.clone())?, call.number_rows);
         ensure_no_position(&call)?;
+        ensure_within_limits(&call, &values.to_array(rows)?)?;
         if ![json_get_udf(), json_get_int_udf()].contains(&self.0) {
             return Ok(values);
         }
@@ -85,6 +97,52 @@ impl ScalarUDFImpl for Checked {
             false => Ok(values),
         }
     }
+}
+
+/// Fails if the parser may have given up before a field that seems to be missing.
+fn ensure_within_limits(call: &ScalarFunctionArgs, fields: &ArrayRef) -> Result<()> {
+    let (Some(texts), Some(found)) =
+        (call.args.first().filter(|it| it.data_type().is_string()), present(fields))
+    else {
+        return Ok(());
+    };
+    let texts = cast(&texts.to_array(call.number_rows)?, &DataType::Utf8)?;
+    let mut both = found.iter().zip(texts.as_string::<i32>());
+    match both.any(|(is_found, text)| !is_found && text.is_some_and(exceeds_limits)) {
+        true => fail(
+            ErrorKind::Invalid,
+            format!(
+                "-> and ->> read JSON of up to {MAX_DEPTH} levels, and numbers of up to {MAX_DIGITS} digits. Leave out this row"
+            ),
+        ),
+        false => Ok(()),
+    }
+}
+
+/// The rows with a result. `json_contains` gives false for the others.
+fn present(fields: &ArrayRef) -> Option<NullBuffer> {
+    let tests = fields.as_boolean_opt().map(|it| NullBuffer::new(it.values().clone()));
+    NullBuffer::union(tests.as_ref(), fields.logical_nulls().as_ref())
+}
+
+fn exceeds_limits(text: &str) -> bool {
+    let (mut bytes, mut is_quoted, mut depth, mut digits) = (text.bytes(), false, 0_usize, 0);
+    while text.len() > 2 * MAX_DEPTH
+        && let Some(byte) = bytes.next()
+    {
+        digits = if !is_quoted && byte.is_ascii_digit() { digits + 1 } else { 0 };
+        match byte {
+            b'"' => is_quoted = !is_quoted,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' if !is_quoted => depth += 1,
+            b']' | b'}' if !is_quoted => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if depth > MAX_DEPTH || digits > MAX_DIGITS {
+            return text.trim_start().starts_with(['[', '{']);
+        }
+    }
+    false
 }
 
 /// JSON has no infinity, so the library would print `1e400` as `null`.

@@ -61,7 +61,7 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     let mut context = SessionContext::new_with_config_rt(config, runtime);
     datafusion_functions_json::register_all(&mut context)?;
     json::register(&context);
-    exact::register(&context);
+    exact::register(&context)?;
     Ok(context)
 }
 

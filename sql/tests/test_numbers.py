@@ -244,6 +244,18 @@ class Numbers(Case):
         self.assert_refused("is an integer", [("'[1, 2]'->>'1'",), ("""('{"a": [1, 2]}'->'a'->'1')::float""",)])
         self.assert_as_postgresql([("""'{"1": [7, 8]}'::json->'1'->>1""",), ("""count('{"a": 1}'::json->'a')""",)])
 
+    def test_json_that_the_parser_cannot_read_hides_no_field(self):
+        def field(value):
+            return (f"""'{{"a": {value}, "b": 1}}'::json->>'b'""",)
+
+        self.assert_as_postgresql([field(it) for it in ["[" * 200 + "]" * 200, "-" + "9" * 4300, f'"{"[" * 999}"']])
+        self.assert_refused("Leave out this row", [field(it) for it in ["[" * 202 + "]" * 202, "9" * 4301]])
+
+    def test_each_key_of_an_object_is_a_row(self):
+        self.assert_as_postgresql([(f"json_object_keys('{it}'::json)",) for it in ['{"b": 1, "a": 2}', "{}"]])
+        deep = f"""'{{"a": {"[" * 300}{"]" * 300}, "b": 1}}'"""
+        self.assert_refused("Leave out this row", [(f"json_object_keys({deep})",), (f"json_contains({deep}, 'b')",)])
+
     def test_base64_is_padded_and_has_lines(self):
         texts = "FROM (SELECT n, repeat('a', n::int)::bytea AS b FROM generate_series(0, 120) s(n)) t ORDER BY n"
         self.assert_as_postgresql([(f"{it} {texts}",) for it in ["encode(b, 'base64')", "decode(encode(b, 'base64'), 'base64')"]])
@@ -254,14 +266,17 @@ class Numbers(Case):
         self.assert_refused("has overflowed", [(it,) for it in values])
 
     def test_a_default_of_lag_never_narrows_the_common_type(self):
-        wider = ["0.1, 1, 0::float8", "0.1::real, 1, 0::float8", "1::int, 1, 0::bigint", "array[1], 1, array[2.0]"]
+        wider = ["0.1, 1, 0::float8", "0.1::real, 1, 0::float8", "array[1], 1, array[2.0]"]
         self.assert_refused("one type", [(f"lag({it}) OVER ()",) for it in wider])
         same = ["1::int, 1, 0", "1::float, 1, 0.5", "1::real, 1, 0.5", "0.5, 1, 0", "'a'::text, 1, 'b'", "array[1], 1, NULL", "true, 1, false"]
         self.assert_as_postgresql([(f"lag({it}) OVER ()",) for it in same])
+        self.assert_as_postgresql([("lag(1::int, 0, 0::bigint) OVER () << 32",), ("lag(1::int, 1, %s) OVER ()", 5)])
 
     def test_a_zone_is_refused_where_its_summer_time_is_unknown(self):
         forms = ["timestamptz '#-07-01 12:00:00+00' AT TIME ZONE 'Europe/Berlin'", "timestamp '#-07-01 12:00:00' AT TIME ZONE 'Europe/Berlin'"]
-        forms += ["'#-07-01 12:00:00 Europe/Berlin'::timestamptz"]
+        text = "'#-07-01 12:00:00 Europe/Berlin'"
+        forms += [f"{text}::timestamptz", f"array[{text}]::timestamptz[]", f"lag(now(), 1, {text}) OVER ()"]
+        self.assert_refused("Name a place", [(it.replace("#", "2020").replace("Europe/Berlin", "CET"),) for it in forms])
         self.assert_as_postgresql([(it.replace("#", "2099"),) for it in forms] + [("timestamptz '2200-07-01T12:00:00Z' AT TIME ZONE 'UTC'",)])
         self.assert_refused("after 2099", [(it.replace("#", "2100"),) for it in forms])
 

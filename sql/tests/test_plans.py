@@ -88,6 +88,13 @@ class Plans(Case):
         parts = " UNION ALL ".join(f"(SELECT g FROM generate_series({it} + 1, {it} + 30000) v(g) ORDER BY g)" for it in [0, 30000])
         self.assert_as_postgresql([(f"count(*) FROM (SELECT g - lag(g) OVER () AS step FROM ({parts}) u) t WHERE step <> 1",)])
 
+    def test_a_key_is_not_unique_after_its_rows_are_multiplied(self):
+        for keys in ["(SELECT 1 AS a GROUP BY 1)", "(SELECT DISTINCT 1 AS a)", "(SELECT row_number() OVER () AS a)"]:
+            rows = f"(SELECT a, unnest(array[2, 1]) AS g FROM {keys} k) s"
+            queries = ["a, g FROM # ORDER BY a, g", "DISTINCT a FROM #", "a, count(*) FROM # GROUP BY a, g", "a, count(*) FROM # GROUP BY a"]
+            queries += ["count(*) OVER (ORDER BY a) FROM #", *(f"x FROM (VALUES (1)) v(x) {it} JOIN # ON a = x" for it in ["", "LEFT"])]
+            self.assert_as_postgresql([(it.replace("#", rows),) for it in queries])
+
     def test_a_call_that_would_lose_the_order_of_a_subquery_is_refused(self):
         rows = f"FROM (SELECT * FROM {INNER} ORDER BY e) s"
         calls = ["array_agg(e), array_agg(e ORDER BY -e)", "lag(e) OVER (PARTITION BY b)", "sum(e) OVER (ROWS 1 PRECEDING), rank() OVER (ORDER BY b)"]

@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Case, Cast, Expr, ExprSchemable, Operator, TryCas
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercionRewriter;
 
 use super::functions::{Check, fitting};
-use super::times::{is_whole_unit, with_known_rules};
+use super::times::is_whole_unit;
 use super::windows::constant;
 use super::{Rewritten, holds};
 use crate::error::refuse;
@@ -84,7 +84,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
             call.args.iter_mut().try_for_each(|value| add_room(value, inputs))?;
         }
         Expr::WindowFunction(call) if matches!(call.fun.name(), "lag" | "lead") => {
-            call.params.args.iter_mut().take(1).try_for_each(|value| add_room(value, inputs))?;
+            prepare_default(&mut call.params.args, inputs)?;
         }
         Expr::Case(case) => {
             read_texts(case, inputs)?;
@@ -102,6 +102,17 @@ pub(super) fn add_room(value: &mut Expr, inputs: &DFSchema) -> Result<()> {
         *value = cast(std::mem::take(value), DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale));
     }
     Ok(())
+}
+
+/// Lets the values of `lag` or `lead` hold their default.
+fn prepare_default(arguments: &mut [Expr], inputs: &DFSchema) -> Result<()> {
+    let [value, _, default] = arguments else { return Ok(()) };
+    let of = value.get_type(inputs)?;
+    let is_wider = default.as_literal().is_none() && default.get_type(inputs)? == DataType::Int64;
+    if of.is_unsigned_integer() || of.is_integer() && is_wider {
+        *value = cast(std::mem::take(value), DataType::Int64);
+    }
+    add_room(value, inputs)
 }
 
 /// Prepares the arguments of `round` or `trunc`.
@@ -156,9 +167,6 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         // It would write `[a, ]` for `{a,NULL}`.
         _ if to.is_string() && from.is_nested() => {
             return refuse("an array or row as a text. Use array_to_string");
-        }
-        DataType::Timestamp(..) | DataType::Date32 if from.is_string() => {
-            *value = with_known_rules(value.clone());
         }
         _ if may_round(&from, to) => {
             if !Check::Digits.is(value) {

@@ -15,7 +15,7 @@ use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, aggregates, bytes, quotients, signs, texts, times};
+use super::{UNMERGED, aggregates, bytes, quotients, signs, texts, zones};
 use crate::error::{fail, wrap};
 
 pub(super) fn overflow(of: &DataType) -> DataFusionError {
@@ -74,7 +74,7 @@ pub(super) enum Check {
     Bytes,
     /// The logarithm of its second operand to the base of its first. It is whole for a power of the base.
     Logarithm,
-    /// Passes a time on, or a text with one, unless it needs the rules of a zone for a year that has none.
+    /// Passes a time on, or a text with one, unless the rules of its zone differ from those in PostgreSQL.
     Zone,
 }
 
@@ -235,7 +235,7 @@ impl ScalarUDFImpl for Checked {
                 Ok(value.clone())
             }
             (Check::Zone, [time]) => {
-                times::ensure_known_rules(&time.to_array(call.number_rows)?)?;
+                zones::ensure_known_rules(&time.to_array(call.number_rows)?)?;
                 Ok(time.clone())
             }
             (Check::Finite, [value]) => {

@@ -1,7 +1,5 @@
 //! Dates and `extract`: DataFusion drops the hours that are added to a date, and the fraction of a second.
 
-use datafusion::arrow::array::{ArrayRef, AsArray};
-use datafusion::arrow::compute;
 use datafusion::arrow::compute::kernels::cast_utils::IntervalUnit;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
@@ -16,9 +14,6 @@ use crate::error::refuse;
 use crate::tables::UTC;
 
 const TIME: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
-
-/// The tables of `chrono-tz` have no summer time after it.
-const LAST_YEAR_OF_ZONES: u16 = 2099;
 
 fn is_span(of: &DataType) -> bool {
     matches!(of, DataType::Interval(_) | DataType::Duration(_))
@@ -106,32 +101,6 @@ fn add_zones(values: Vec<&mut Expr>, inputs: &DFSchema, prefers_zone: bool) -> R
         *value = cast(std::mem::take(value), to);
     }
     Ok(true)
-}
-
-/// The time, or an error if it lies beyond the rules of time zones.
-pub(crate) fn with_known_rules(time: Expr) -> Expr {
-    Check::Zone.of([time])
-}
-
-/// Takes times that are about to get a zone, or texts that may name one.
-pub(super) fn ensure_known_rules(times: &ArrayRef) -> Result<()> {
-    let is_late = |text: &str| {
-        text.get(..4)
-            .and_then(|it| it.parse().ok())
-            .is_some_and(|year: u16| year > LAST_YEAR_OF_ZONES)
-    };
-    let names_zone =
-        |text: &str| text.contains(|it: char| it.is_alphabetic() && !"UTCZtz".contains(it));
-    let (is_text, texts) = (times.data_type().is_string(), compute::cast(times, &DataType::Utf8)?);
-    match texts
-        .as_string::<i32>()
-        .iter()
-        .flatten()
-        .any(|it| is_late(it) && (!is_text || names_zone(it)))
-    {
-        true => refuse(&format!("a named time zone after {LAST_YEAR_OF_ZONES}. Stay in UTC")),
-        false => Ok(()),
-    }
 }
 
 fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {

@@ -10,6 +10,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBoun
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use super::kernels::ensure_fits;
+use super::zones::ensure_known_rules;
 use super::{Rewritten, has, rewrite};
 use crate::error::refuse;
 
@@ -87,6 +88,9 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
                 of.is_integer() && matches!(written.as_literal(), Some(ScalarValue::Int64(_)));
             if !is_small && !absorbs(&of, &own) {
                 return refuse("this default of lag or lead. Give it and the values one type");
+            }
+            if of.is_temporal() && own.is_string() {
+                ensure_known_rules(&default.to_array()?)?;
             }
             ensure_fits(&default.to_array()?, &of)?;
         }

@@ -63,9 +63,7 @@ impl ScalarUDFImpl for AtTimeZone {
             return refuse(Self::NAME);
         };
         let zoned = match context.get_data_type(&zoned)? {
-            DataType::Timestamp(_, Some(zone)) if ![UTC, "UTC"].contains(&&*zone) => {
-                with_known_rules(zoned)
-            }
+            DataType::Timestamp(_, Some(zone)) if *zone != *UTC => with_known_rules(zoned),
             _ => zoned,
         };
         Ok(ExprSimplifyResult::Simplified(match context.get_data_type(time)? {

@@ -43,6 +43,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
 
+use crate::error::refuse;
 use functions::Check;
 pub(crate) use parameters::type_parameters;
 pub(crate) use zones::with_known_rules;
@@ -175,6 +176,12 @@ fn rewrite(
 fn hide_grouping_keys(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = NamePreserver::new(&node);
     let hide = |key: Expr| {
+        // The planner has replaced each equal literal of the query by this key.
+        if !key.any_column_refs() {
+            return refuse(
+                "a constant in or beside ROLLUP, CUBE or GROUPING SETS. Make it a column of a subquery",
+            );
+        }
         let name = names.save(&key);
         Ok(Transformed::yes(name.restore(Check::Opaque.of([key.unalias(), random()]))))
     };

@@ -6,6 +6,7 @@ mod joins;
 mod operators;
 mod orders;
 mod rows;
+mod sets;
 mod zones;
 
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -46,6 +47,7 @@ impl VisitorMut for Adapter {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         orders::flatten(query)?;
+        orders::bare_positions(query);
         orders::number_sort_keys(query);
         adapt_body(&mut query.body)?;
         orders::select_hidden_keys(query)
@@ -93,6 +95,7 @@ impl VisitorMut for Adapter {
             }
             _ => {}
         }
+        orders::check_call(expression)?;
         operators::check(expression)
     }
 
@@ -109,18 +112,6 @@ impl VisitorMut for Adapter {
                 return Break(
                     "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
                 );
-            }
-            // Here DataFusion would give one array.
-            Expr::Function(call)
-                if matches!(
-                    &*call.name.to_string().to_lowercase().replace('"', ""),
-                    "generate_series" | "json_object_keys"
-                ) =>
-            {
-                let Some(rows) = fill("unnest($1)", &[expression]) else {
-                    return Break("this call outside of FROM");
-                };
-                *expression = rows;
             }
             Expr::Interval(Interval { value, leading_field: Some(unit), .. })
                 if *unit != DateTimeField::Second && value.to_string().contains('.') =>
@@ -181,6 +172,7 @@ impl VisitorMut for Adapter {
             }
             _ => {
                 arrays::adapt(expression)?;
+                sets::adapt(expression)?;
                 return rows::adapt(expression);
             }
         }
@@ -239,6 +231,8 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
         SetExpr::Select(select) => {
             select.from.iter().try_for_each(joins::check)?;
             select.projection.iter().try_for_each(check_alias)?;
+            sets::check(select)?;
+            orders::name_positions(select)?;
             name_calls(&mut select.projection);
         }
         SetExpr::Values(values) => {

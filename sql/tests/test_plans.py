@@ -94,6 +94,28 @@ class Plans(Case):
             queries = ["a, g FROM # ORDER BY a, g", "DISTINCT a FROM #", "a, count(*) FROM # GROUP BY a, g", "a, count(*) FROM # GROUP BY a"]
             queries += ["count(*) OVER (ORDER BY a) FROM #", *(f"x FROM (VALUES (1)) v(x) {it} JOIN # ON a = x" for it in ["", "LEFT"])]
             self.assert_as_postgresql([(it.replace("#", rows),) for it in queries])
+        self.assert_refused("DISTINCT ON", [("DISTINCT ON (a) a, unnest(array[1, 2]) FROM (VALUES (1)) v(a) GROUP BY a ORDER BY a",)])
+
+    def test_distinct_on_takes_positions(self):
+        keys = [(key, columns) for key in ["1", "(1)"] for columns in ["b, e", "b AS e, e AS b", "-b AS m, e"]]
+        self.assert_as_postgresql([(f"DISTINCT ON ({key}) {columns} FROM {INNER} ORDER BY 1, 2",) for key, columns in keys])
+        self.assert_refused("Write the column", [(f"DISTINCT ON (1) * FROM {INNER}",)])
+
+    def test_a_constant_is_never_taken_for_a_position(self):
+        self.assert_as_postgresql([(f"b, {it} AS g, count(*) FROM {INNER} GROUP BY g, b ORDER BY b",) for it in [1, 2024]])
+        queries = ["b, 1 AS g FROM # GROUP BY g, ROLLUP (b)", "array_agg(e ORDER BY 1, e) FROM #", "DISTINCT ON (+1) b FROM #", "b FROM # GROUP BY +1, ROLLUP (b)"]
+        self.assert_refused("not supported", [(it.replace("#", INNER),) for it in queries])
+
+    def test_parentheses_around_keys_change_nothing(self):
+        groups = ["(b, e)", "(1, 2)", "ROLLUP (b), (b, e)", "ROLLUP (b), (e, (1, e))", "GROUPING SETS ((b), ((1, e)))", "(), b, e"]
+        self.assert_as_postgresql([(f"b, e, count(*) FROM {INNER} GROUP BY {it} ORDER BY (1) DESC, ((2))",) for it in groups])
+        self.assert_refused("not supported", [(f"1 FROM {INNER} GROUP BY ()",)])
+
+    def test_a_grouping_set_takes_positions_and_no_constants(self):
+        sets = ["ROLLUP (1)", "CUBE (1, 2)", "GROUPING SETS ((b), (1), ())"]
+        self.assert_as_postgresql([(f"b, b + 7 AS c, count(*) FROM {INNER} GROUP BY {it}, 2 ORDER BY 1, 2, 3",) for it in sets])
+        self.assert_as_postgresql([("unnest(array[7, 7]) AS g, count(*) GROUP BY ROLLUP (1) ORDER BY 1",)])
+        self.assert_refused("a constant in", [(f"7 AS g, count(*) + 7 AS n GROUP BY ROLLUP ({it})",) for it in ["g", 1]])
 
     def test_a_call_that_would_lose_the_order_of_a_subquery_is_refused(self):
         rows = f"FROM (SELECT * FROM {INNER} ORDER BY e) s"

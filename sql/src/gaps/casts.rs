@@ -13,7 +13,7 @@ use super::fill;
 use crate::numeric;
 
 /// The text of a literal number, with its sign.
-fn number_in(expression: &Expr) -> Option<String> {
+pub(super) fn number_in(expression: &Expr) -> Option<String> {
     match expression {
         Expr::Value(ValueWithSpan { value: Value::Number(text, _), .. }) => {
             Some(text.replace('_', ""))

@@ -1,13 +1,16 @@
-//! The keys of `ORDER BY`.
+//! The keys of `ORDER BY`, `GROUP BY` and `DISTINCT ON`.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, Ident, OrderBy, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Value,
+    DataType, Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, GroupByExpr,
+    Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor, Value,
     visit_expressions,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
+
+use super::casts::{cast, number_in};
 
 /// Removes the parentheses of `(SELECT ..) ORDER BY .. LIMIT ..`. As in PostgreSQL, the clauses within and after
 /// them belong to one query.
@@ -34,6 +37,112 @@ pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
     Continue(())
 }
 
+/// The result columns with known positions. A wildcard ends them.
+fn columns(items: &[SelectItem]) -> impl Iterator<Item = &Expr> {
+    items.iter().map_while(|item| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    })
+}
+
+/// Writes the column for the 1 of `ROLLUP (1)` and `DISTINCT ON (1)`. DataFusion would take it for a constant.
+pub(super) fn name_positions(select: &mut Select) -> ControlFlow<&'static str> {
+    if matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if !keys.is_empty()) {
+        select.projection.iter_mut().for_each(hide_integer);
+    }
+    let items = &select.projection;
+    let values: Vec<_> = columns(items).cloned().collect();
+    if let Some(Distinct::On(keys)) = &mut select.distinct {
+        // There a name means a column of the result first.
+        let name = |(item, value): (&SelectItem, &Expr)| match item {
+            SelectItem::ExprWithAlias { alias, .. } => Expr::Identifier(alias.clone()),
+            _ => value.clone(),
+        };
+        replace_positions(keys, &items.iter().zip(&values).map(name).collect::<Vec<_>>())?;
+    }
+    let GroupByExpr::Expressions(keys, _) = &mut select.group_by else { return Continue(()) };
+    let has_keys = !keys.is_empty();
+    flatten_lists(keys);
+    if has_keys && keys.is_empty() {
+        return Break("GROUP BY (). Leave it out, and select an aggregate");
+    }
+    keys.iter_mut().try_for_each(|key| match key {
+        Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) => {
+            sets.iter_mut().for_each(flatten_lists);
+            sets.iter_mut().try_for_each(|set| replace_positions(set, &values))
+        }
+        other => ensure_no_plus(other),
+    })
+}
+
+/// In PostgreSQL `GROUP BY (a, b)` has two keys. DataFusion would group by one row.
+fn flatten_lists(keys: &mut Vec<Expr>) {
+    fn parts(key: Expr) -> Vec<Expr> {
+        match key {
+            Expr::Tuple(keys) => keys.into_iter().flat_map(parts).collect(),
+            Expr::Nested(key) => parts(*key),
+            other => vec![other],
+        }
+    }
+    *keys = parts(Expr::Tuple(std::mem::take(keys)));
+}
+
+/// Writes `ORDER BY 1` for `ORDER BY (1)`. DataFusion would sort by a constant.
+pub(super) fn bare_positions(query: &mut Query) {
+    let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = &mut query.order_by else {
+        return;
+    };
+    for key in
+        keys.iter_mut().map(|key| &mut key.expr).filter(|key| ensure_no_plus(key).is_continue())
+    {
+        if let Some(at) = number_in(key).filter(|it| it.parse::<usize>().is_ok()) {
+            *key = Expr::value(Value::Number(at, false));
+        }
+    }
+}
+
+/// For `1 AS g .. GROUP BY g`, DataFusion would group by the first column.
+fn hide_integer(item: &mut SelectItem) {
+    if let SelectItem::ExprWithAlias { expr, .. } = item
+        && number_in(expr).is_some_and(|it| it.parse::<i64>().is_ok())
+    {
+        *expr = cast(expr.clone(), DataType::BigInt(None));
+    }
+}
+
+/// `+1` is a constant in PostgreSQL.
+fn ensure_no_plus(key: &Expr) -> ControlFlow<&'static str> {
+    match number_in(key).is_some() && key.to_string().contains('+') {
+        true => Break("a plus sign before a position. Leave it out"),
+        false => Continue(()),
+    }
+}
+
+/// Refuses `array_agg(a ORDER BY 1)`. The 1 is a constant in PostgreSQL, and a column of the table in DataFusion.
+pub(super) fn check_call(expression: &Expr) -> ControlFlow<&'static str> {
+    let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = expression else {
+        return Continue(());
+    };
+    let has_number = |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(keys) if keys.iter().any(|key| number_in(&key.expr).is_some()));
+    match list.clauses.iter().any(has_number) {
+        true => Break("a number in the ORDER BY of an aggregate. Write the column"),
+        false => Continue(()),
+    }
+}
+
+fn replace_positions(keys: &mut [Expr], columns: &[Expr]) -> ControlFlow<&'static str> {
+    for key in keys {
+        ensure_no_plus(key)?;
+        if let Some(at) = number_in(key).and_then(|it| it.parse::<usize>().ok()) {
+            let Some(column) = at.checked_sub(1).and_then(|at| columns.get(at)) else {
+                return Break("a position after * or beyond the result columns. Write the column");
+            };
+            *key = column.clone();
+        }
+    }
+    Continue(())
+}
+
 /// Writes `ORDER BY 1` for an expression of `SELECT DISTINCT`. DataFusion does not find it under a column's name.
 pub(super) fn number_sort_keys(query: &mut Query) {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
@@ -41,15 +150,10 @@ pub(super) fn number_sort_keys(query: &mut Query) {
     else {
         return;
     };
-    // A wildcard ends the known positions.
-    let columns = select.projection.iter().map_while(|item| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        _ => None,
-    });
     for key in keys.iter_mut().filter(|_| select.distinct == Some(Distinct::Distinct)) {
         // A name or a number means a column of the result.
         if !matches!(key.expr, Expr::Identifier(_) | Expr::Value(_) | Expr::Nested(_))
-            && let Some(at) = columns.clone().position(|it| *it == key.expr)
+            && let Some(at) = columns(&select.projection).position(|it| *it == key.expr)
         {
             key.expr = Expr::value(Value::Number((at + 1).to_string(), false));
         }

@@ -78,6 +78,7 @@ pub(crate) fn around(rules: &[Rule]) -> Vec<Rule> {
 fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     fields::ensure_not_compared(&node)?;
+    arrays::ensure_not_ordered(&node)?;
     let all = |expression, inputs: &DFSchema| {
         parameters::prepare(expression, inputs)?
             .transform_data(|it| texts::prepare(it, inputs))?

@@ -96,6 +96,7 @@ impl VisitorMut for Adapter {
             _ => {}
         }
         orders::check_call(expression)?;
+        rows::check(expression)?;
         operators::check(expression)
     }
 

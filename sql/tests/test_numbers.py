@@ -377,5 +377,14 @@ class Numbers(Case):
             (f"{days} - interval '4 days' BETWEEN interval '-1 month' AND interval '-47 hours'",), (f"{days} IN (interval '48 hours', interval '1 day')",),
             ("interval '48 hours' > interval '1 day'",), (f"extract(day FROM {days} + interval '1 hour')",),
         ])
+        tests = ["array[a] = array[b]", "row(a) IS DISTINCT FROM row(b)", "array[a] @> array[b]", "array_position(array[a], b)", "array_remove(array[a], b)"]
+        self.assert_refused("use of intervals", [(f"{it} FROM (VALUES (interval '1 day', interval '24 hours')) t(a, b)",) for it in tests])
+        self.assert_refused("Cast each", [(f"array[{days}]::interval[]",), (f"coalesce(array[{days}], array[interval '1 day'])",)])
+        self.assert_as_postgresql([(f"extract(day FROM (array[({days})::interval] || interval '1 day')[1])",)])
+        steps = f"WITH RECURSIVE r(n, a) AS (SELECT 1, {days} UNION ALL SELECT n + 1, interval '50 hours' FROM r WHERE n < 2) SELECT a FROM r"
+        self.assert_refused("not supported", [(f"* FROM ({steps}) t",), (f"lag(array[{days}], 1, array[interval '50 hours']) OVER ()",)])
+        doubles = f"WITH RECURSIVE r(v) AS (SELECT {days} UNION ALL SELECT v + v FROM r WHERE extract(day FROM v) < 9) SELECT v FROM r"
+        outer = f"1 FROM (SELECT ({days}) + ({days}) AS v) q WHERE EXISTS (SELECT 1 FROM (VALUES (4)) w(x) WHERE x = extract(day FROM v))"
+        self.assert_refused("beside a sum", [(f"* FROM ({doubles}) t",), *((outer.replace("day F", f"{it} F"),) for it in ["day", "minute", "second"])])
         same = "FROM (VALUES (interval '1 day'), (interval '24 hours')) t(x)"
         self.assert_refused("not supported", [(f"DISTINCT x {same}",), (f"count(DISTINCT x) {same}",), (f"1 {same} GROUP BY x",)])

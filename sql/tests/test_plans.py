@@ -111,6 +111,20 @@ class Plans(Case):
         self.assert_as_postgresql([(f"b, e, count(*) FROM {INNER} GROUP BY {it} ORDER BY (1) DESC, ((2))",) for it in groups])
         self.assert_refused("not supported", [(f"1 FROM {INNER} GROUP BY ()",)])
 
+    def test_arrays_and_rows_are_never_ordered(self):
+        rows = "FROM (SELECT *, array[a, b] AS r FROM (VALUES (1, NULL), (1, 2)) v(a, b)) t"
+        queries = [f"b {rows} ORDER BY #", f"array_agg(b ORDER BY #) {rows}", f"DISTINCT ON (a) b {rows} ORDER BY a, #"]
+        queries += [f"{it} {rows}" for it in ["greatest(NULL, #, #) IS NULL", "max(#) IS NULL", "rank() OVER (ORDER BY #)"]]
+        queries += [f"x < x FROM (SELECT # AS x {rows}) u"]
+        self.assert_refused("their parts", [(it.replace("#", key),) for it in queries for key in ["(a, b)", "r"]])
+        self.assert_as_postgresql([(f"(a, b) < (2, 0), r = r AS is_same {rows} ORDER BY a, b NULLS FIRST",)])
+
+    def test_a_row_is_refused_where_its_nulls_would_be_missed(self):
+        rows = "FROM (SELECT a, (a, a) AS r FROM (VALUES (NULL::int)) v(a)) t"
+        values = ["count(t.*)", "count(DISTINCT t.*)", "1 + (t.* IS NULL)::int", "r IS NULL", "r IS NOT NULL", "row(a, 1) = ANY(array[row(a, 1)])"]
+        self.assert_refused("not supported", [(f"{it} {rows}",) for it in values])
+        self.assert_as_postgresql([(f"t.*, count(*) OVER () FROM (SELECT a {rows}) t",)])
+
     def test_a_grouping_set_takes_positions_and_no_constants(self):
         sets = ["ROLLUP (1)", "CUBE (1, 2)", "GROUPING SETS ((b), (1), ())"]
         self.assert_as_postgresql([(f"b, b + 7 AS c, count(*) FROM {INNER} GROUP BY {it}, 2 ORDER BY 1, 2, 3",) for it in sets])

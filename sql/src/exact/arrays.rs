@@ -7,10 +7,12 @@ use datafusion::error::Result;
 use datafusion::functions_nested::expr_fn::{
     array_compact, array_empty, array_remove_all, array_replace_all,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, lit, when};
+use datafusion::logical_expr::{
+    Distinct, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr, lit, when,
+};
 
-use super::Rewritten;
 use super::functions::Check;
+use super::{Rewritten, has};
 use crate::error::refuse;
 
 /// Runs before DataFusion adds its casts.
@@ -53,25 +55,63 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     }))
 }
 
+/// Refuses to order arrays and rows. A `NULL` within them is the largest value in PostgreSQL. In Arrow it is the
+/// least for a comparison, and follows `NULLS FIRST` for a sort.
+pub(super) fn ensure_not_ordered(node: &LogicalPlan) -> Result<()> {
+    let is_key = match node {
+        LogicalPlan::Sort(step) => has_parts(keys(&step.expr), step.input.schema()),
+        LogicalPlan::Distinct(Distinct::On(step)) => {
+            has_parts(keys(step.sort_expr.as_deref().unwrap_or_default()), step.input.schema())
+        }
+        _ => false,
+    };
+    match is_key || has(node, |value, inputs| Ok(has_parts(ordered_by(value), inputs)))? {
+        true => refuse("sorting or comparing arrays and rows by size. Use their parts"),
+        false => Ok(()),
+    }
+}
+
+fn keys(order: &[SortExpr]) -> Vec<&Expr> {
+    order.iter().map(|key| &key.expr).collect()
+}
+
+fn has_parts(values: Vec<&Expr>, inputs: &DFSchema) -> bool {
+    values.iter().any(|value| value.get_type(inputs).is_ok_and(|of| of.is_nested()))
+}
+
+/// The operands whose order decides the result.
+fn ordered_by(expression: &Expr) -> Vec<&Expr> {
+    use Operator::{Gt, GtEq, Lt, LtEq};
+    let (name, arguments, order) = match expression {
+        Expr::BinaryExpr(test) if matches!(test.op, Lt | LtEq | Gt | GtEq) => {
+            return vec![&test.left, &test.right];
+        }
+        Expr::Between(test) => return vec![&test.expr],
+        Expr::ScalarFunction(call) => (call.name(), &call.args, &[][..]),
+        Expr::AggregateFunction(call) => {
+            (call.func.name(), &call.params.args, &call.params.order_by[..])
+        }
+        Expr::WindowFunction(call) => {
+            (call.fun.name(), &call.params.args, &call.params.order_by[..])
+        }
+        _ => return Vec::new(),
+    };
+    let is_extreme = matches!(name, "greatest" | "least" | "min" | "max");
+    arguments.iter().filter(|_| is_extreme).chain(keys(order)).collect()
+}
+
 fn is_quoted_array(value: &Expr) -> bool {
     let text = value.as_literal().and_then(|it| it.try_as_str()?);
     text.is_some_and(|text| text.trim_start().starts_with(['{', '[']))
 }
 
 fn ensure_supported(expression: &Expr, inputs: &DFSchema) -> Result<()> {
-    use Operator::{Gt, GtEq, Lt, LtEq};
     let is_array = |of: &DataType| matches!(of, DataType::List(_));
-    let compared = match expression {
-        Expr::BinaryExpr(test) if matches!(test.op, Lt | LtEq | Gt | GtEq) => Some(&*test.left),
-        Expr::Between(test) => Some(&*test.expr),
-        Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
-            call.args.first()
-        }
-        _ => None,
-    };
-    // It would take NULL for the least element.
-    if compared.is_some_and(|value| value.get_type(inputs).is_ok_and(|of| is_array(&of))) {
-        return refuse("this comparison of arrays. Compare their elements");
+    // PostgreSQL tests the fields.
+    if let Expr::IsNull(value) | Expr::IsNotNull(value) = expression
+        && matches!(value.get_type(inputs)?, DataType::Struct(_))
+    {
+        return refuse("IS NULL of a row. Test its fields");
     }
     let may_nest = match expression {
         Expr::ScalarFunction(call) => call.name() == "make_array",

@@ -7,23 +7,26 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::utils::{grouping_set_to_exprlist, merge_schema};
 use datafusion::logical_expr::{
-    Case, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, RecursiveQuery,
+    Case, Cast, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, RecursiveQuery, TryCast,
 };
 
 use super::functions::Check;
 use super::{Rewritten, holds};
 use crate::error::refuse;
 
-/// Functions that add or compare their arguments themselves.
-const REFUSED: [&str; 9] =
-    ["sum", "min", "max", "least", "greatest", "nullif", "array_has", "array_min", "array_max"];
+/// Whether a function may add or compare its arguments, or their elements, itself.
+fn is_refused(function: &str) -> bool {
+    match function.strip_prefix("array_") {
+        Some(rest) => !matches!(
+            rest,
+            "agg" | "element" | "slice" | "length" | "append" | "prepend" | "concat"
+        ),
+        None => matches!(function, "sum" | "min" | "max" | "least" | "greatest" | "nullif"),
+    }
+}
 
 fn is_interval(value: &Expr, inputs: &DFSchema) -> Result<bool> {
     Ok(matches!(value.get_type(inputs)?, DataType::Interval(_)))
-}
-
-fn is_duration(value: &Expr, inputs: &DFSchema) -> Result<bool> {
-    Ok(matches!(value.get_type(inputs)?, DataType::Duration(_)))
 }
 
 fn compares(operator: Operator) -> bool {
@@ -40,18 +43,35 @@ pub(super) fn check(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     };
     match is_interval(compared, inputs)? {
         true => expression.map_children(|it| Ok(Transformed::yes(Check::Length.of([it])))),
-        false => Ok(Transformed::no(expression)),
+        // Those within an array or row.
+        false => {
+            ensure_none([&**compared].into_iter(), inputs).map(|()| Transformed::no(expression))
+        }
     }
 }
 
 fn check_call(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     let (name, arguments, is_distinct, order) = match &mut expression {
-        Expr::Cast(cast)
-            if matches!(cast.field.data_type(), DataType::Interval(_))
-                && is_duration(&cast.expr, inputs)? =>
+        Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
+            if holds(field.data_type(), |of| matches!(of, DataType::Interval(_)))
+                && holds(&expr.get_type(inputs)?, |of| matches!(of, DataType::Duration(_))) =>
         {
-            *cast.expr = Check::Days.of([(*cast.expr).clone()]);
+            if field.data_type().is_nested() {
+                return refuse(
+                    "differences of times as intervals within an array or row. Cast each to interval",
+                );
+            }
+            **expr = Check::Days.of([(**expr).clone()]);
             return Ok(Transformed::yes(expression));
+        }
+        // Its hours would become days.
+        Expr::Cast(Cast { expr, field })
+            if holds(field.data_type(), |of| matches!(of, DataType::Duration(_)))
+                && holds(&expr.get_type(inputs)?, |of| matches!(of, DataType::Interval(_))) =>
+        {
+            return refuse(
+                "an interval in the place of a difference of times. Cast the difference to interval",
+            );
         }
         Expr::Case(Case { expr: Some(value), .. })
         | Expr::InSubquery(InSubquery { expr: value, .. }) => {
@@ -68,7 +88,7 @@ fn check_call(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         }
         _ => return Ok(Transformed::no(expression)),
     };
-    let arguments = arguments.iter().filter(|_| is_distinct || REFUSED.contains(&name));
+    let arguments = arguments.iter().filter(|_| is_distinct || is_refused(name));
     ensure_none(arguments.chain(order.iter().map(|key| &key.expr)), inputs)?;
     Ok(Transformed::no(expression))
 }

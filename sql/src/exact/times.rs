@@ -127,12 +127,12 @@ fn extract(unit: &str, time: &Expr, inputs: &DFSchema) -> Result<Expr> {
 
 /// PostgreSQL adds days and hours apart: twice 20 hours have 40 hours and no day. A duration cannot tell that.
 pub(super) fn ensure_no_split_sum(node: &LogicalPlan) -> Result<()> {
-    use IntervalUnit::{Day, Hour, Week};
     let splits = |value: &Expr, inputs: &DFSchema| match extraction(value) {
-        Some((unit, time)) if matches!(unit.parse(), Ok(Day | Hour | Week)) => {
+        Some((unit, time)) if !unit.eq_ignore_ascii_case("epoch") => {
             Ok(is_span(&time.get_type(inputs)?))
         }
-        _ => Ok(false),
+        // The steps below have their seconds in this form by now.
+        _ => Ok(Check::Nanoseconds.is(value)),
     };
     let adds = |value: &Expr, inputs: &DFSchema| {
         let addend = match value {
@@ -146,14 +146,31 @@ pub(super) fn ensure_no_split_sum(node: &LogicalPlan) -> Result<()> {
         let is_duration = |it: &Expr| matches!(it.get_type(inputs), Ok(DataType::Duration(_)));
         Ok(addend.is_some_and(is_duration) && is_duration(value))
     };
-    if !has(node, splits)? {
+    let search = |step: &LogicalPlan| match has(step, splits)? {
+        true => Ok(TreeNodeRecursion::Stop),
+        false => Ok(TreeNodeRecursion::Continue),
+    };
+    let found =
+        if passes_down(node)? { node.apply_with_subqueries(search)? } else { search(node)? };
+    if found != TreeNodeRecursion::Stop {
         return Ok(());
     }
     let ensure = |step: &LogicalPlan| match has(step, adds)? {
-        true => {
-            refuse("days or hours of a sum of time differences. Use extract(epoch FROM ..) / 3600")
-        }
+        true => refuse(
+            "a part of an interval, such as its hours, beside a sum or average of time differences. Use extract(epoch FROM ..) / 3600",
+        ),
         false => Ok(TreeNodeRecursion::Continue),
     };
     node.apply_with_subqueries(ensure).map(drop)
+}
+
+/// Whether values may reach the steps below: a subquery as outer columns, or a recursion in its next round.
+fn passes_down(node: &LogicalPlan) -> Result<bool> {
+    match node {
+        LogicalPlan::RecursiveQuery(_) => Ok(true),
+        LogicalPlan::Join(step) if !step.right.all_out_ref_exprs().is_empty() => Ok(true),
+        _ => has(node, |value, _| {
+            Ok(matches!(value, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)))
+        }),
+    }
 }

@@ -105,6 +105,12 @@ fn absorbs(of: &DataType, other: &DataType) -> bool {
         UInt64,
     };
     match (of, other) {
+        // Only outside of an array does `times` see that hours would become days.
+        (List(of), List(other))
+            if matches!((of.data_type(), other.data_type()), (Duration(_), Interval(_))) =>
+        {
+            false
+        }
         (List(of), List(other)) => absorbs(of.data_type(), other.data_type()),
         (_, Null) | (Int32, Int16) | (Duration(_), Duration(_) | Interval(_)) => true,
         (Timestamp(..), Date32 | Timestamp(_, None)) | (Timestamp(_, Some(_)), Timestamp(..)) => {

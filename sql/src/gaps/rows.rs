@@ -26,6 +26,32 @@ fn fields(row: &Expr) -> Option<Vec<&Expr>> {
     }
 }
 
+/// Refuses `t.*` as a value, which DataFusion takes for a constant, and a row beside `ANY` or `ALL`, where
+/// PostgreSQL lets `NULL` equal `NULL`.
+pub(super) fn check(expression: &Expr) -> ControlFlow<&'static str> {
+    let is_table = |argument: &FunctionArg| {
+        matches!(argument, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)))
+    };
+    let has_table = match expression {
+        Expr::Function(call) => {
+            matches!(&call.args, FunctionArguments::List(list) if list.args.iter().any(is_table))
+        }
+        Expr::AnyOp { left, .. }
+        | Expr::AllOp { left, .. }
+        | Expr::InSubquery { expr: left, .. }
+            if fields(left).is_some() =>
+        {
+            return Break("a row before ANY, ALL or a subquery. Use IN with a list, or EXISTS");
+        }
+        other => matches!(other, Expr::QualifiedWildcard(..) | Expr::Wildcard(_)),
+    };
+    if has_table {
+        Break("t.* as a value. Name a column, as in count(t.key)")
+    } else {
+        Continue(())
+    }
+}
+
 fn binary(left: Expr, op: &BinaryOperator, right: Expr) -> Expr {
     Expr::Nested(Expr::BinaryOp { left: left.into(), op: op.clone(), right: right.into() }.into())
 }

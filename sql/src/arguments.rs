@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::error::refuse;
-use crate::gaps;
+use crate::{exact, gaps};
 
 /// The arguments that are no literals. They may depend on the time of planning.
 pub(crate) fn computed(statement: &Statement) -> Vec<Expr> {
@@ -47,7 +47,7 @@ impl Visitor for Computed {
     }
 }
 
-/// Casts the ends of a series to `timestamptz` where PostgreSQL does: if one has a zone, or both are dates.
+/// Casts the ends of a series to `timestamptz` where PostgreSQL does.
 pub(crate) fn add_zones(statement: &mut Statement, state: &SessionState) {
     let _ = ast::VisitMut::visit(statement, &mut Zones(state));
 }
@@ -75,10 +75,9 @@ impl VisitorMut for Zones<'_> {
 
 impl Zones<'_> {
     fn needs_zone(&self, ends: [&Expr; 2]) -> bool {
-        let types =
-            ends.map(|end| plan(end.clone(), self.0).and_then(|it| true_type(it, self.0)).ok());
-        types.iter().all(|of| *of == Some(DataType::Date32))
-            || types.iter().any(|of| matches!(of, Some(DataType::Timestamp(_, Some(_)))))
+        let type_of = |end: &Expr| true_type(plan(end.clone(), self.0).ok()?, self.0).ok();
+        let types: Vec<_> = ends.into_iter().filter_map(type_of).collect();
+        matches!(exact::preferred_type(&types), Some(DataType::Timestamp(_, Some(_))))
     }
 }
 

@@ -7,7 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, TryCast};
 use net_sql_wire::{Conditions, Operand, Range, RangeSet, number_key};
 
-use crate::exact::UNMERGED;
+use crate::exact::Check;
 
 /// The conditions of rows that pass all filters.
 pub(crate) fn of_all<'e>(filters: impl IntoIterator<Item = &'e Expr>) -> Conditions {
@@ -34,7 +34,7 @@ fn of(filter: &Expr) -> Vec<(Operand, RangeSet)> {
             };
             of(left).into_iter().filter_map(either).collect()
         }
-        Expr::ScalarFunction(call) if call.name() == UNMERGED => of_all(&call.args).0,
+        Expr::ScalarFunction(call) if Check::Unmerged.is(filter) => of_all(&call.args).0,
         _ => single(filter).into_iter().collect(),
     }
 }

@@ -42,21 +42,20 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::prelude::SessionContext;
+use strum::IntoEnumIterator;
 
 use crate::error::refuse;
-use functions::Check;
+pub(crate) use functions::Check;
 pub(crate) use parameters::type_parameters;
+pub(crate) use times::preferred_type;
 pub(crate) use zones::with_known_rules;
-
-/// The name of a function that returns its argument.
-pub(crate) const UNMERGED: &str = "unmerged";
 
 type Rule = Arc<dyn AnalyzerRule + Send + Sync>;
 type Rewritten<T> = Result<Transformed<T>>;
 
 /// Plans that travel to logs name their functions, so replicas must know them.
 pub(crate) fn register(context: &SessionContext) -> Result<()> {
-    Check::ALL.into_iter().for_each(|check| context.register_udf(check.function()));
+    Check::iter().for_each(|check| context.register_udf(check.function()));
     patterns::functions().into_iter().for_each(|function| context.register_udf(function));
     aggregates::extremes().into_iter().for_each(|function| context.register_udaf(function));
     context.register_relation_planner(Arc::new(multiplied::ForgetKeys::default()))

@@ -57,7 +57,7 @@ impl VisitorMut for Adapter {
         let recursive = query.with.iter_mut().filter(|with| with.recursive);
         for table in recursive.flat_map(|with| &mut with.cte_tables) {
             if let SetExpr::SetOperation { left, right, .. } = &mut *table.query.body {
-                for_columns(left, casts::add_room);
+                for_columns(left, casts::widen_literal);
                 for_columns(right, repeat_cast);
             }
         }
@@ -83,17 +83,9 @@ impl VisitorMut for Adapter {
             );
         }
         casts::adapt_literal(expression)?;
-        match expression {
-            Expr::Cast { data_type, expr, .. } => {
-                casts::check(expr, data_type)?;
-                casts::cast_from_text(expr, data_type);
-            }
-            Expr::BinaryOp {
-                left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, ..
-            } => {
-                casts::read_jsonb(left);
-            }
-            _ => {}
+        if let Expr::Cast { data_type, expr, .. } = expression {
+            casts::check(expr, data_type)?;
+            casts::cast_from_text(expr, data_type);
         }
         orders::check_call(expression)?;
         rows::check(expression)?;
@@ -105,14 +97,6 @@ impl VisitorMut for Adapter {
         match expression {
             Expr::SimilarTo { .. } => {
                 return Break("SIMILAR TO. Use LIKE, or ~ with a regular expression");
-            }
-            Expr::Function(call)
-                if call.name.to_string().eq_ignore_ascii_case("to_char")
-                    && !call.args.to_string().contains('%') =>
-            {
-                return Break(
-                    "PostgreSQL's patterns in to_char. Use those of strftime, such as '%Y-%m-%d %H:%M'",
-                );
             }
             Expr::Interval(Interval { value, leading_field: Some(unit), .. })
                 if *unit != DateTimeField::Second && value.to_string().contains('.') =>

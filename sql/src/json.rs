@@ -69,33 +69,37 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (values, rows) = (self.0.invoke_with_args(call.clone())?, call.number_rows);
+        let values = self.0.invoke_with_args(call.clone())?;
+        let fields = values.to_array(call.number_rows)?;
         ensure_no_position(&call)?;
-        ensure_within_limits(&call, &values.to_array(rows)?)?;
-        if ![json_get_udf(), json_get_int_udf()].contains(&self.0) {
-            return Ok(values);
+        ensure_within_limits(&call, &fields)?;
+        if [json_get_udf(), json_get_int_udf()].contains(&self.0) {
+            ensure_finite(&fields)?;
+            ensure_no_lost_number(call, &fields)?;
         }
-        ensure_finite(&values.to_array(rows)?)?;
-        let Some(nulls) = values.to_array(rows)?.logical_nulls().filter(|it| it.null_count() > 0)
-        else {
-            return Ok(values);
-        };
-        let types: Vec<_> = call.args.iter().map(ColumnarValue::data_type).collect();
-        let return_field = Field::new("", json_as_text_udf().return_type(&types)?, true).into();
-        let texts =
-            json_as_text_udf().invoke_with_args(ScalarFunctionArgs { return_field, ..call })?;
-        let texts = cast(&texts.to_array(rows)?, &DataType::Utf8)?;
-        let is_number = |text: &str| {
-            text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok()
-        };
-        let mut both = nulls.iter().zip(texts.as_string::<i32>());
-        match both.any(|(has_value, text)| !has_value && text.is_some_and(is_number)) {
-            true => fail(
-                ErrorKind::Invalid,
-                "-> cannot read this number as a bigint. Use ->>, and cast to numeric or float",
-            ),
-            false => Ok(values),
-        }
+        Ok(values)
+    }
+}
+
+/// Fails if a field that seems to be missing is a number.
+fn ensure_no_lost_number(call: ScalarFunctionArgs, fields: &ArrayRef) -> Result<()> {
+    let Some(found) = fields.logical_nulls().filter(|it| it.null_count() > 0) else {
+        return Ok(());
+    };
+    let types: Vec<_> = call.args.iter().map(ColumnarValue::data_type).collect();
+    let return_field = Field::new("", json_as_text_udf().return_type(&types)?, true).into();
+    let texts = json_as_text_udf().invoke_with_args(ScalarFunctionArgs { return_field, ..call })?;
+    let texts = cast(&texts.to_array(fields.len())?, &DataType::Utf8)?;
+    let is_number = |text: &str| {
+        text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok()
+    };
+    let mut both = found.iter().zip(texts.as_string::<i32>());
+    match both.any(|(is_found, text)| !is_found && text.is_some_and(is_number)) {
+        true => fail(
+            ErrorKind::Invalid,
+            "-> cannot read this number as a bigint. Use ->>, and cast to numeric or float",
+        ),
+        false => Ok(()),
     }
 }
 
@@ -126,10 +130,14 @@ fn present(fields: &ArrayRef) -> Option<NullBuffer> {
 }
 
 fn exceeds_limits(text: &str) -> bool {
-    let (mut bytes, mut is_quoted, mut depth, mut digits) = (text.bytes(), false, 0_usize, 0);
-    while text.len() > 2 * MAX_DEPTH
-        && let Some(byte) = bytes.next()
+    // Both counts use vector instructions, and spare most texts the loop.
+    let count = |test: fn(&u8) -> bool| text.bytes().filter(test).count();
+    if count(|it| matches!(it, b'[' | b'{')) <= MAX_DEPTH && count(u8::is_ascii_digit) <= MAX_DIGITS
     {
+        return false;
+    }
+    let (mut bytes, mut is_quoted, mut depth, mut digits) = (text.bytes(), false, 0_usize, 0);
+    while let Some(byte) = bytes.next() {
         digits = if !is_quoted && byte.is_ascii_digit() { digits + 1 } else { 0 };
         match byte {
             b'"' => is_quoted = !is_quoted,

@@ -115,6 +115,7 @@ impl Connection {
                 columns,
             });
         }
+        types::check(declared).map_err(failed)?;
         let declared = types::complete(&parsed, declared);
         let plan = self
             .session

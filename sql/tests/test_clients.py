@@ -28,7 +28,7 @@ class Clients(Case):
             "SELECT key, (SELECT count(*) FROM kv b WHERE b.key = a.key) FROM kv a ORDER BY 1",
             "SELECT key, grouping(key), count(*) FROM kv WHERE key = 'app/01' GROUP BY ROLLUP (key) ORDER BY 1",
             "SELECT key, value->>'owner', count(*) FROM kv GROUP BY CUBE (key, value->>'owner') HAVING key IS NULL ORDER BY 2",
-            "SELECT value::jsonb->>'none', NULL, 7 / 2 FROM kv WHERE key BETWEEN 'app/01' AND 'app/02'",
+            "SELECT value::json->>'none', NULL, 7 / 2 FROM kv WHERE key BETWEEN 'app/01' AND 'app/02'",
         ]
         with postgres() as peer, self.it.connect() as own:
             copy_keys(peer, KEYS)

@@ -6,6 +6,7 @@ from itertools import combinations
 
 import psycopg
 from harness import Case, postgres
+from psycopg.types.json import Jsonb
 
 
 class Numbers(Case):
@@ -24,8 +25,9 @@ class Numbers(Case):
         with postgres() as peer, self.it.connect() as own:
             for value in exact:
                 with self.subTest(value):
-                    query = f"SELECT {value.replace('::json', '::jsonb')}"
-                    self.assertEqual(own.execute(query).fetchall(), peer.execute(query).fetchall())
+                    # PostgreSQL casts only the fields of jsonb to numbers.
+                    expected = peer.execute(f"SELECT {value.replace('::json', '::jsonb')}").fetchall()
+                    self.assertEqual(own.execute(f"SELECT {value}").fetchall(), expected)
             self.assertEqual(own.execute(f"SELECT {field}->'d' IS NULL").fetchall(), [(True,)])
             for value in refused:
                 self.assertRaises(psycopg.Error, own.execute, f"SELECT {value}")
@@ -232,8 +234,21 @@ class Numbers(Case):
         self.assert_as_postgresql([(it,) for it in ["log(1000)", "floor(log(5, 125))", "log(0.001::float)", "1::int << 31", "1::int << 32"]])
 
     def test_forms_that_would_be_misread_are_refused(self):
-        values = ["1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", "'{}'::jsonb || '{}'::jsonb", """('{"a": "s"}'::json->'a')::text"""]
+        values = ["1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", """('{"a": "s"}'::json->'a')::text"""]
         self.assert_refused("not supported", [(it,) for it in values])
+
+    def test_jsonb_is_never_taken_for_json(self):
+        values = ["'5'::jsonb->>0", "cast('5' AS jsonb)->0", "jsonb '5'->>0", "'5'::pg_catalog.jsonb->>0", "(array['5']::jsonb[])[1]->>0"]
+        self.assert_refused("jsonb|JSONB", [(it,) for it in values] + [("%s->>0", Jsonb(5))])
+        self.assert_as_postgresql([("'5'::json->>0",)])
+
+    def test_to_char_obeys_its_pattern_or_fails(self):
+        time = "timestamp '2020-01-02 03:04:05'"
+        arguments = [f"{time} - {time}, '%%H'", "interval '1 hour', '%%H'", "'2020-01-02 03:04:05', '%%H'", "5, '%%H'"]
+        arguments += [f"{time}, 'YYYY'", f"date '2020-01-02' + 7 %% 2, 'YYYY'", f"{time}, CASE WHEN 'a' LIKE 'a%%' THEN 'YYYY' END"]
+        names = ["to_char", '"to_char"', "pg_catalog.to_char", "date_format"]
+        self.assert_refused("to_char", [(f"{name}({it})",) for name in names for it in arguments] + [(f"to_char({time}, %s)", "YYYY")])
+        self.assertEqual(self.it.sql(f"SELECT to_char({time}, '%Y %H:%M') a, to_char({time}, $1) b", "%d"), [("2020 03:04", "02")])
 
     def test_the_result_of_an_arrow_is_never_compared(self):
         rows = """FROM (SELECT j->'a' AS a, j->'b' AS b FROM (VALUES ('{"a": 9.5, "b": 10}')) v(j)) t"""
@@ -277,8 +292,9 @@ class Numbers(Case):
         text = "'#-07-01 12:00:00 Europe/Berlin'"
         forms += [f"{text}::timestamptz", f"array[{text}]::timestamptz[]", f"lag(now(), 1, {text}) OVER ()"]
         self.assert_refused("Name a place", [(it.replace("#", "2020").replace("Europe/Berlin", "CET"),) for it in forms])
-        self.assert_as_postgresql([(it.replace("#", "2099"),) for it in forms] + [("timestamptz '2200-07-01T12:00:00Z' AT TIME ZONE 'UTC'",)])
-        self.assert_refused("after 2099", [(it.replace("#", "2100"),) for it in forms])
+        self.assert_as_postgresql([(it.replace("#", year),) for it in forms for year in ["1970", "2099"]])
+        self.assert_as_postgresql([(f"timestamptz '{year}-07-01T12:00:00Z' AT TIME ZONE 'UTC'",) for year in [1900, 2200]])
+        self.assert_refused("before 1970 or after 2099", [(it.replace("#", year),) for it in forms for year in ["1969", "2100"]])
 
     def test_a_count_may_be_a_parameter_without_a_type(self):
         query = "SELECT round(n * 1.25::numeric(4, 2), %s) FROM generate_series(1, 9) s(n) ORDER BY n LIMIT %s OFFSET %s"

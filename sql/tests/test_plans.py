@@ -80,6 +80,8 @@ class Plans(Case):
         self.assert_as_postgresql([(f"{value} {rows}",) for value in values])
         self.assert_refused("not supported", [("regexp_replace('ab', '.', 'x', 2)",), ("regexp_like('a', 'a', 'g')",)])
         self.assert_refused("not supported", [(f"'a' ~ '{it}'",) for it in [r"\ba", r"(a)\1", "(?=a)", r"\pL", "(?x)a"]])
+        self.assert_as_postgresql([("'a' ~ (repeat('b', 16382) || '|a')",)])
+        self.assert_refused("more than 16384 bytes", [("'a' ~ (repeat('b', 16383) || '|a')",)])
         self.assert_refused("parentheses", [("'ab' ~ 'a' || 'b'",), ("'a' ~~ 'a' IN (true)",), ("'true' = 'a' ~ 'a'",)])
 
     def test_a_correlated_subquery_and_a_union_keep_the_order_of_rows(self):

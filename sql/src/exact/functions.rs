@@ -13,9 +13,10 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr_common::datum::apply;
 use net_sql_wire::ErrorKind;
+use strum::{EnumIter, IntoEnumIterator, IntoStaticStr};
 
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
-use super::{UNMERGED, aggregates, bytes, quotients, signs, texts, zones};
+use super::{aggregates, bytes, quotients, signs, texts, zones};
 use crate::error::{fail, wrap};
 
 pub(super) fn overflow(of: &DataType) -> DataFusionError {
@@ -32,8 +33,9 @@ pub(super) fn overflow(of: &DataType) -> DataFusionError {
     wrap(ErrorKind::Invalid.error(advice))
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Check {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EnumIter, IntoStaticStr)]
+#[strum(prefix = "exact_", serialize_all = "snake_case")]
+pub(crate) enum Check {
     Add,
     Subtract,
     Multiply,
@@ -79,58 +81,8 @@ pub(super) enum Check {
 }
 
 impl Check {
-    pub(super) const ALL: [Self; 23] = [
-        Self::Add,
-        Self::Subtract,
-        Self::Multiply,
-        Self::Negate,
-        Self::Digits,
-        Self::Fits,
-        Self::Bin,
-        Self::Unknown,
-        Self::Plain,
-        Self::Days,
-        Self::Length,
-        Self::Years,
-        Self::Nanoseconds,
-        Self::Opaque,
-        Self::Unmerged,
-        Self::Nullable,
-        Self::Unsigned,
-        Self::Finite,
-        Self::Text,
-        Self::Quotient,
-        Self::Bytes,
-        Self::Logarithm,
-        Self::Zone,
-    ];
-
     fn name(self) -> &'static str {
-        match self {
-            Self::Add => "checked_add",
-            Self::Subtract => "checked_subtract",
-            Self::Multiply => "checked_multiply",
-            Self::Negate => "checked_negate",
-            Self::Digits => "checked_digits",
-            Self::Fits => "checked_fit",
-            Self::Bin => "checked_bin",
-            Self::Unknown => "null_if_any_null",
-            Self::Years => "years_as_days",
-            Self::Nanoseconds => "interval_nanoseconds",
-            Self::Plain => "checked_plain",
-            Self::Days => "checked_days",
-            Self::Length => "checked_length",
-            Self::Opaque => "opaque",
-            Self::Unmerged => UNMERGED,
-            Self::Nullable => "nullable",
-            Self::Unsigned => "unsigned_zero",
-            Self::Finite => "checked_finite",
-            Self::Text => "as_text",
-            Self::Quotient => "checked_quotient",
-            Self::Bytes => "as_bytes",
-            Self::Logarithm => "exact_log",
-            Self::Zone => "checked_zone",
-        }
+        self.into()
     }
 
     fn operator(self) -> Option<Operator> {
@@ -143,7 +95,7 @@ impl Check {
     }
 
     pub(super) fn instead_of(operator: Operator) -> Option<Self> {
-        Self::ALL.into_iter().find(|check| check.operator() == Some(operator))
+        Self::iter().find(|check| check.operator() == Some(operator))
     }
 
     pub(super) fn function(self) -> ScalarUDF {
@@ -154,7 +106,7 @@ impl Check {
         self.function().call(operands.into())
     }
 
-    pub(super) fn is(self, expression: &Expr) -> bool {
+    pub(crate) fn is(self, expression: &Expr) -> bool {
         matches!(expression, Expr::ScalarFunction(call) if call.name() == self.name())
     }
 }

@@ -41,15 +41,21 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     }
     let date = match &mut expression {
         Expr::ScalarFunction(call) if call.name() == "date_bin" => {
-            add_zones(call.args.iter_mut().collect(), inputs, true)?;
+            add_zones(call.args.iter_mut().collect(), inputs, preferred_type)?;
             let operands = call.args.clone();
             return Ok(Transformed::yes(Check::Bin.of([vec![expression], operands].concat())));
         }
         Expr::ScalarFunction(call)
             if matches!(call.name(), "generate_series" | "range" | "date_trunc") =>
         {
-            let has_changed = add_zones(call.args.iter_mut().collect(), inputs, true)?;
+            let has_changed = add_zones(call.args.iter_mut().collect(), inputs, preferred_type)?;
             return Ok(Transformed::new_transformed(expression, has_changed));
+        }
+        Expr::ScalarFunction(call)
+            if let ("to_char", [time, pattern]) = (call.name(), &call.args[..]) =>
+        {
+            ensure_formattable(&time.get_type(inputs)?, pattern)?;
+            return Ok(Transformed::no(expression));
         }
         // It returns its first argument, and DataFusion would widen that.
         Expr::ScalarFunction(call)
@@ -72,6 +78,31 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
     Ok(Transformed::yes(expression))
 }
 
+/// `to_char` would ignore its pattern for an interval, cut a text to a date, and copy a pattern of PostgreSQL.
+fn ensure_formattable(of: &DataType, pattern: &Expr) -> Result<()> {
+    if is_span(of) {
+        return refuse("to_char of an interval. Use extract(epoch FROM ..)");
+    }
+    if !of.is_temporal() {
+        return refuse(
+            "to_char of a value that is no date or time. Cast it to timestamp, or to text",
+        );
+    }
+    match pattern {
+        Expr::Cast(inner) => ensure_formattable(of, &inner.expr),
+        // The rule runs again with its value.
+        Expr::Placeholder(_) => Ok(()),
+        Expr::Literal(text, _)
+            if text.try_as_str().flatten().is_some_and(|it| it.contains('%')) =>
+        {
+            Ok(())
+        }
+        _ => refuse(
+            "this pattern in to_char. Write a literal one of strftime, such as '%Y-%m-%d %H:%M'",
+        ),
+    }
+}
+
 /// The common type of dates and times in PostgreSQL, if one has a zone. DataFusion would drop it for a date.
 pub(super) fn zoned<'t>(mut types: impl Iterator<Item = &'t DataType>) -> Option<DataType> {
     types.find(|of| matches!(of, DataType::Timestamp(_, Some(_)))).cloned()
@@ -79,17 +110,24 @@ pub(super) fn zoned<'t>(mut types: impl Iterator<Item = &'t DataType>) -> Option
 
 /// Gives dates and times the zone of a time beside them; whether there is one.
 pub(super) fn unify(values: Vec<&mut Expr>, inputs: &DFSchema) -> Result<bool> {
-    add_zones(values, inputs, false)
+    add_zones(values, inputs, |types| zoned(types.iter()))
 }
 
-/// With `prefers_zone`, dates get one also if no time stands beside them.
-fn add_zones(values: Vec<&mut Expr>, inputs: &DFSchema, prefers_zone: bool) -> Result<bool> {
+/// The type of the dates and times in a call such as `generate_series`. Dates alone get a zone, as in PostgreSQL.
+pub(crate) fn preferred_type(types: &[DataType]) -> Option<DataType> {
+    let local = || types.iter().find(|of| matches!(of, DataType::Timestamp(..))).cloned();
+    let utc = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
+    zoned(types.iter()).or_else(local).or_else(|| types.contains(&DataType::Date32).then(utc))
+}
+
+/// Casts dates and times to the type that `choose` finds; whether it finds one.
+fn add_zones(
+    values: Vec<&mut Expr>,
+    inputs: &DFSchema,
+    choose: fn(&[DataType]) -> Option<DataType>,
+) -> Result<bool> {
     let types: Vec<_> = values.iter().map(|it| it.get_type(inputs)).collect::<Result<_>>()?;
-    let time = types.iter().find(|of| matches!(of, DataType::Timestamp(..))).cloned();
-    let default = || time.unwrap_or(DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())));
-    let Some(to) = zoned(types.iter()).or_else(|| prefers_zone.then(default)) else {
-        return Ok(false);
-    };
+    let Some(to) = choose(&types) else { return Ok(false) };
     for (value, of) in values.into_iter().zip(&types) {
         let to = match (of, &to) {
             (DataType::Date32, _) => to.clone(),

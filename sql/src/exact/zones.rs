@@ -1,5 +1,7 @@
 //! Refuses the time zones whose rules in `chrono-tz` differ from those in PostgreSQL.
 
+use std::ops::RangeInclusive;
+
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
@@ -12,8 +14,8 @@ use super::functions::Check;
 use super::{Rewritten, holds};
 use crate::error::refuse;
 
-/// The tables have no summer time after it.
-const LAST_YEAR: u16 = 2099;
+/// Before these years, the tables give many places the rules of another. After them, they have no summer time.
+const KNOWN_YEARS: RangeInclusive<u16> = 1970..=2099;
 /// They are fixed offsets in PostgreSQL, and have summer time in the tables.
 const ABBREVIATIONS: [&str; 4] = ["CET", "EET", "MET", "WET"];
 
@@ -80,8 +82,11 @@ pub(super) fn ensure_known_rules(times: &ArrayRef) -> Result<()> {
             return refuse(&format!("the time zone {zone}. Name a place, such as 'Europe/Berlin'"));
         }
         let year = text.trim_start().get(..4).and_then(|it| it.parse::<u16>().ok());
-        if !["", "UTC"].contains(&zone) && year.is_some_and(|year| year > LAST_YEAR) {
-            return refuse(&format!("a named time zone after {LAST_YEAR}. Stay in UTC"));
+        if !["", "UTC"].contains(&zone) && year.is_some_and(|year| !KNOWN_YEARS.contains(&year)) {
+            let (first, last) = KNOWN_YEARS.into_inner();
+            return refuse(&format!(
+                "a named time zone before {first} or after {last}. Stay in UTC"
+            ));
         }
     }
     Ok(())

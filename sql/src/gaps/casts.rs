@@ -105,7 +105,8 @@ pub(super) fn check(value: &Expr, to: &DataType) -> ControlFlow<&'static str> {
         DataType::Custom(name, _) if is_char(name) => Break("this type. Write text or varchar"),
         // Its padding counts for some functions and not for others.
         DataType::Char(_) => Break("char(n). Write text or varchar(n)"),
-        DataType::JSONB => Break("jsonb, except right before -> and ->>. Write json"),
+        // It sorts and merges fields, respells values, and takes a single value for an array.
+        DataType::JSONB => Break("jsonb. Write json, or use -> and ->> on the text itself"),
         // It would lose the quotes of a string, and be NULL for other values.
         DataType::Text
         | DataType::Varchar(_)
@@ -117,15 +118,6 @@ pub(super) fn check(value: &Expr, to: &DataType) -> ControlFlow<&'static str> {
             Break("a cast of the result of -> to a text. Use ->>")
         }
         _ => Continue(()),
-    }
-}
-
-/// A field is the same in `json` and `jsonb`, apart from its spelling.
-pub(super) fn read_jsonb(document: &mut Expr) {
-    match document {
-        Expr::Nested(inner) => read_jsonb(inner),
-        Expr::Cast { data_type: to @ DataType::JSONB, .. } => *to = DataType::JSON,
-        _ => {}
     }
 }
 
@@ -173,7 +165,7 @@ pub(crate) fn repeat_cast(value: &mut Expr) {
 }
 
 /// Gives a literal such as `0.0` the digits of a plain `numeric`, where later values must fit its type.
-pub(super) fn add_room(value: &mut Expr) {
+pub(super) fn widen_literal(value: &mut Expr) {
     if let Some(text) = number_in(value).filter(|it| it.contains('.'))
         && let Ok(ScalarValue::Decimal128(_, ..=28, ..=10)) = numeric::parse(&text)
     {

@@ -21,7 +21,7 @@ use datafusion_postgres::pgwire::error::PgWireResult;
 use datafusion_postgres::pgwire::messages::data::DataRow;
 use net_sql_wire::ErrorKind;
 
-use crate::error::fail;
+use crate::error::{fail, refuse};
 use crate::{gaps, numeric};
 
 /// The position of a parameter, from 0.
@@ -49,6 +49,15 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
         Type::INT2_ARRAY | Type::INT4_ARRAY | Type::INT8_ARRAY => array(&Type::INT8),
         Type::TEXT_ARRAY | Type::VARCHAR_ARRAY => array(&Type::TEXT),
         _ => None,
+    }
+}
+
+/// The library would take `char(n)` and `name` for texts or arrays, and fail without advice for JSON.
+pub(super) fn check(declared: &[Option<Type>]) -> Result<()> {
+    let refused = [Type::BPCHAR, Type::NAME, Type::JSON, Type::JSONB];
+    match declared.iter().flatten().find(|of| refused.contains(of)) {
+        Some(of) => refuse(&format!("the type {of} for a parameter. Pass a text")),
+        None => Ok(()),
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
         return fail(ErrorKind::Invalid, "give exactly one query, such as SHOW TABLES");
     };
     session.begin().await;
-    let plan = bind(session.plan(parsed).await?, &query.parameters)?;
+    let plan = bind(session, session.plan(parsed).await?, &query.parameters).await?;
     let plan = session.analyse(plan).await?;
     let schema = plan.columns().clone();
     let (timeout, allows_partial) = (Duration::from_millis(query.timeout_ms), query.allows_partial);
@@ -70,7 +70,7 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
 }
 
 /// Gives the parameters their values. A text takes the type that its place needs.
-fn bind(plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
+async fn bind(session: &Session, plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
     let types = plan.get_parameter_types()?;
     let given = serde_json::from_str::<Vec<Value>>(parameters).ok();
     let Some(given) = given.filter(|given| given.len() == types.len()) else {
@@ -79,17 +79,19 @@ fn bind(plan: LogicalPlan, parameters: &str) -> Result<LogicalPlan> {
             format!("give one value for each parameter: the query has {}", types.len()),
         );
     };
-    let scalars =
-        (1..).zip(given).map(|(number, value)| match (value, types.get(&format!("${number}"))) {
-            (Value::String(text), Some(Some(of))) if of.is_decimal() => numeric::parse(&text),
-            (Value::String(text), Some(Some(of))) => ScalarValue::try_from_string(text, of),
-            (Value::String(text), _) => Ok(text.into()),
-            (Value::Null, _) => Ok(ScalarValue::Null),
-            (Value::Bool(flag), _) => Ok(flag.into()),
-            (Value::Number(value), _) => exact(number, &value),
-            (other, _) => Ok(other.to_string().into()),
+    let mut scalars = Vec::new();
+    for (number, value) in (1..).zip(given) {
+        scalars.push(match (value, types.get(&format!("${number}"))) {
+            (Value::String(text), Some(Some(of))) if of.is_decimal() => numeric::parse(&text)?,
+            (Value::String(text), Some(Some(of))) => session.read(text, of).await?,
+            (Value::String(text), _) => text.into(),
+            (Value::Null, _) => ScalarValue::Null,
+            (Value::Bool(flag), _) => flag.into(),
+            (Value::Number(value), _) => exact(number, &value)?,
+            (other, _) => other.to_string().into(),
         });
-    plan.with_param_values(scalars.collect::<Result<Vec<ScalarValue>>>()?)
+    }
+    plan.with_param_values(scalars)
 }
 
 /// Refuses a float beyond the range of `bigint`: it may be an integer that a parser of JSON has rounded.

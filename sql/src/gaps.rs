@@ -14,7 +14,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DateTimeField, Expr, Ident, Interval, Query, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, Statement, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
+    SetQuantifier, Statement, TableAlias, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
     visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
@@ -46,6 +46,11 @@ impl VisitorMut for Adapter {
     type Break = &'static str;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        query
+            .with
+            .iter()
+            .flat_map(|with| &with.cte_tables)
+            .try_for_each(|it| check_columns(&it.alias))?;
         orders::flatten(query)?;
         orders::bare_positions(query);
         orders::number_sort_keys(query);
@@ -70,7 +75,14 @@ impl VisitorMut for Adapter {
             | TableFactor::Derived { sample: Some(_), .. } => {
                 Break("TABLESAMPLE. Use WHERE random() < 0.01")
             }
-            TableFactor::NestedJoin { table_with_joins, .. } => joins::check(table_with_joins),
+            TableFactor::Table { alias: Some(alias), .. }
+            | TableFactor::Derived { alias: Some(alias), .. }
+            | TableFactor::Function { alias: Some(alias), .. }
+            | TableFactor::UNNEST { alias: Some(alias), .. } => check_columns(alias),
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                alias.iter().try_for_each(check_columns)?;
+                joins::check(table_with_joins)
+            }
             _ => Continue(()),
         }
     }
@@ -226,6 +238,14 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
         _ => {}
     }
     Continue(())
+}
+
+/// DataFusion ignores the type in `t(x int)`.
+fn check_columns(alias: &TableAlias) -> ControlFlow<&'static str> {
+    match alias.columns.iter().any(|column| column.data_type.is_some()) {
+        true => Break("a type beside the name of a column. Cast the column"),
+        false => Continue(()),
+    }
 }
 
 /// The parser takes the last word of `x ISNULL` and the second half of `'a' 'b'` for the name of the column.

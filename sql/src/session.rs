@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchemaRef;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, cast, lit};
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement as Parsed;
@@ -146,6 +147,17 @@ impl Session {
                 .and_then(|()| for_clients(exact::type_parameters(plan)?, &state)),
             Err(_) => refuse(),
         }
+    }
+
+    /// The value that a text has in quotes, at a place for this type.
+    pub(crate) async fn read(&self, text: String, of: &DataType) -> Result<ScalarValue> {
+        let query = LogicalPlanBuilder::empty(true).project([cast(lit(text), of.clone())])?;
+        let value = self.analyse(query.build()?).await?.0.expressions().remove(0);
+        let value =
+            self.state.lock().await.create_physical_expr(value.unalias(), &DFSchema::empty())?;
+        let one_row = RecordBatchOptions::new().with_row_count(Some(1));
+        let row = RecordBatch::try_new_with_options(Schema::empty().into(), Vec::new(), &one_row)?;
+        ScalarValue::try_from_array(&value.evaluate(&row)?.into_array(1)?, 0)
     }
 
     /// May fail for parameters without values.

@@ -181,6 +181,24 @@ class Numbers(Case):
                     own_rows, rows = (it.execute(f"SELECT {query}", ["24.4"]).fetchall() for it in (own, peer))
                     self.assertEqual(own_rows, rows)
 
+    def test_a_parameter_keeps_its_offset_where_it_does_in_postgresql(self):
+        times = ["date '2020-01-01'", "timestamp '2020-01-01 00:00:00'"]
+        forms = ["# = %s", "date_trunc('day', #) = %s", "coalesce(#, now()) = %s", "CASE WHEN true THEN # ELSE now() END IN (%s)"]
+        forms += ["# IN (%s, now())", "1 WHERE %s IN (SELECT # UNION SELECT now())", "nullif(#, now()) = %s", "CASE coalesce(#, now()) WHEN %s THEN 1 END"]
+        queries = [form.replace("#", time) for form in forms for time in times]
+        queries += ["r IN (%s, 0.5::float8) FROM (VALUES (0.1::real)) v(r)"]
+        with postgres() as peer, self.it.connect() as own:
+            for query in queries:
+                with self.subTest(query):
+                    value = "0.1" if "real" in query else "2020-01-01 02:00:00+02"
+                    self.assertEqual(*(it.execute(f"SELECT {query}", [value]).fetchall() for it in (own, peer)))
+
+    def test_a_parameter_of_the_command_line_is_read_as_a_text_in_quotes(self):
+        for time, reason in [("1960-06-01 12:00:00 Europe/Oslo", "before 1970"), ("2020-06-01 12:00:00 CET", "Name a place")]:
+            self.assertIn(reason, self.it.cli("sql", "SELECT now() > $1", time, code=9))
+        query = "SELECT timestamptz '2020-06-01 10:00:00+00' = $1 AS a, 'A'::bytea = $2 AS b, 0::float = $3 AS c LIMIT $4"
+        self.assertEqual(self.it.sql(query, "--", "2020-06-01 12:00:00 Europe/Oslo", r"\x41", "-0", "1"), [(True, True, True)])
+
     def test_a_rounded_numeric_compares_as_any_other(self):
         prices = "(VALUES (1.25::numeric(10, 2), 1), (1.3::numeric(10, 2), 1))"
         tests = ["# > 1.2", "# IN (1.3, 2.5)", f"# IN (SELECT e FROM {prices} w(e, m))", "# = one.e"]
@@ -234,13 +252,13 @@ class Numbers(Case):
         self.assert_as_postgresql([(it,) for it in ["log(1000)", "floor(log(5, 125))", "log(0.001::float)", "1::int << 31", "1::int << 32"]])
 
     def test_forms_that_would_be_misread_are_refused(self):
-        values = ["1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", """('{"a": "s"}'::json->'a')::text"""]
+        values = ["x FROM (VALUES ('5')) t(x jsonb)", "x FROM (WITH t(x int) AS (SELECT 0.5) SELECT x FROM t) u", "1 ISNULL", "'a'\n'b'", "'abc'::pg_catalog.char", """('{"a": "s"}'::json->'a')::text"""]
         self.assert_refused("not supported", [(it,) for it in values])
 
     def test_jsonb_is_never_taken_for_json(self):
         values = ["'5'::jsonb->>0", "cast('5' AS jsonb)->0", "jsonb '5'->>0", "'5'::pg_catalog.jsonb->>0", "(array['5']::jsonb[])[1]->>0"]
         self.assert_refused("jsonb|JSONB", [(it,) for it in values] + [("%s->>0", Jsonb(5))])
-        self.assert_as_postgresql([("'5'::json->>0",)])
+        self.assert_as_postgresql([("'5'::json->>0",), ("json '[5]'->>0",)])
 
     def test_to_char_obeys_its_pattern_or_fails(self):
         time = "timestamp '2020-01-02 03:04:05'"

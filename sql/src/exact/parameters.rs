@@ -34,11 +34,19 @@ pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Gives a parameter the type that its other operand has by now.
 pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     let is_parameter = |value: &Expr| matches!(value, Expr::Placeholder(_));
-    let (other, values): (&Expr, Vec<&mut Expr>) = match &mut expression {
-        Expr::BinaryExpr(both) if is_parameter(&both.left) => (&both.right, vec![&mut both.left]),
-        Expr::BinaryExpr(both) => (&both.left, vec![&mut both.right]),
-        Expr::Between(test) => (&test.expr, vec![&mut test.low, &mut test.high]),
-        Expr::InList(test) => (&test.expr, test.list.iter_mut().collect()),
+    let (others, values): (Vec<&Expr>, Vec<&mut Expr>) = match &mut expression {
+        Expr::BinaryExpr(both) if is_parameter(&both.left) => {
+            (vec![&both.right], vec![&mut both.left])
+        }
+        Expr::BinaryExpr(both) => (vec![&both.left], vec![&mut both.right]),
+        Expr::Between(test) => (vec![&test.expr], vec![&mut test.low, &mut test.high]),
+        // PostgreSQL gives the items without columns a common type.
+        Expr::InList(test) => {
+            let (values, items): (Vec<_>, Vec<_>) =
+                test.list.iter_mut().partition(|it| is_parameter(it));
+            let constants = items.into_iter().map(|it| &*it).filter(|it| !it.any_column_refs());
+            (constants.chain([&*test.expr]).collect(), values)
+        }
         Expr::InSubquery(test) => {
             let of = test.subquery.subquery.schema().field(0).data_type();
             let has_changed = set_type(&mut test.expr, of);
@@ -46,25 +54,40 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
         }
         _ => return Ok(Transformed::no(expression)),
     };
-    let mut has_changed = false;
-    for value in values.into_iter().filter(|it| is_parameter(it)) {
-        has_changed |= set_type(value, &other.get_type(inputs)?);
+    if !values.iter().any(|it| is_parameter(it)) {
+        return Ok(Transformed::no(expression));
     }
+    let types: Vec<_> = others.iter().map(|it| it.get_type(inputs)).collect::<Result<_>>()?;
+    let of = types.into_iter().max_by_key(rank).unwrap_or(DataType::Null);
+    let has_changed = values.into_iter().fold(false, |any, value| any | set_type(value, &of));
     Ok(Transformed::new_transformed(expression, has_changed))
 }
 
-fn may_change(of: &DataType) -> bool {
-    of.is_numeric() || *of == DataType::Date32
+/// Among numbers, and among times, a type with a higher rank keeps more of a text.
+fn rank(of: &DataType) -> u8 {
+    match of {
+        DataType::Float64 | DataType::Timestamp(_, Some(_)) => 2,
+        DataType::Float32 | DataType::Timestamp(_, None) => 1,
+        _ => 0,
+    }
 }
 
-/// Gives a parameter another kind of number, or a time for a date; whether the value was such a parameter.
+fn is_time(of: &DataType) -> bool {
+    matches!(of, DataType::Date32 | DataType::Timestamp(..))
+}
+
+fn may_change(of: &DataType) -> bool {
+    of.is_numeric() || is_time(of)
+}
+
+/// Gives a parameter another kind of number or time; whether the value was such a parameter.
 fn set_type(value: &mut Expr, to: &DataType) -> bool {
     let Expr::Placeholder(Placeholder { field: Some(field), .. }) = value else { return false };
     // The port knows no wider numeric. Each value brings its own digits.
     let to = if to.is_decimal() { &DataType::Decimal128(38, 10) } else { to };
     let is_other = match field.data_type() {
         DataType::Decimal128(..) if to.is_decimal() => false,
-        DataType::Date32 => matches!(to, DataType::Timestamp(..)),
+        of if is_time(of) => is_time(to) && of != to,
         of if of.is_integer() && to.is_integer() => false,
         of => of.is_numeric() && to.is_numeric() && of != to,
     };

@@ -16,6 +16,7 @@ use crate::error::refuse;
 
 /// Before these years, the tables give many places the rules of another. After them, they have no summer time.
 const KNOWN_YEARS: RangeInclusive<u16> = 1970..=2099;
+const WITHOUT_RULES: [&str; 4] = ["", "UTC", "Etc/UTC", "GMT"];
 /// They are fixed offsets in PostgreSQL, and have summer time in the tables.
 const ABBREVIATIONS: [&str; 4] = ["CET", "EET", "MET", "WET"];
 
@@ -82,7 +83,7 @@ pub(super) fn ensure_known_rules(times: &ArrayRef) -> Result<()> {
             return refuse(&format!("the time zone {zone}. Name a place, such as 'Europe/Berlin'"));
         }
         let year = text.trim_start().get(..4).and_then(|it| it.parse::<u16>().ok());
-        if !["", "UTC"].contains(&zone) && year.is_some_and(|year| !KNOWN_YEARS.contains(&year)) {
+        if !WITHOUT_RULES.contains(&zone) && year.is_some_and(|year| !KNOWN_YEARS.contains(&year)) {
             let (first, last) = KNOWN_YEARS.into_inner();
             return refuse(&format!(
                 "a named time zone before {first} or after {last}. Stay in UTC"

@@ -68,10 +68,12 @@ fn shortens(to: &DataType) -> bool {
     )
 }
 
-/// Rewrites the literals that DataFusion would read inexactly.
+/// Rewrites the literals that DataFusion would read inexactly, or not at all.
 pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
     match literal {
-        Expr::TypedString(TypedString { data_type, value, .. }) if shortens(data_type) => {
+        Expr::TypedString(TypedString { data_type, value, .. })
+            if shortens(data_type) || matches!(data_type, DataType::JSON | DataType::JSONB) =>
+        {
             *literal = cast(Expr::Value(value.clone()), data_type.clone());
         }
         Expr::Value(ValueWithSpan { value: Value::HexStringLiteral(_), .. }) => {

@@ -20,6 +20,7 @@ mod nulls;
 mod orders;
 mod parameters;
 mod patterns;
+mod quoted;
 mod quotients;
 mod reals;
 mod signs;
@@ -80,6 +81,7 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     arrays::ensure_not_ordered(&node)?;
     let all = |expression, inputs: &DFSchema| {
         parameters::prepare(expression, inputs)?
+            .transform_data(|it| quoted::prepare(it, inputs))?
             .transform_data(|it| texts::prepare(it, inputs))?
             .transform_data(|it| bytes::prepare(it, inputs))?
             .transform_data(|it| reals::prepare(it, inputs))?
@@ -112,6 +114,7 @@ fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {
         .transform_data(|node| rewrite(node, casts::check))?
         .transform_data(|node| rewrite(node, bytes::check))?
         .transform_data(|node| rewrite(node, zones::check))?
+        .transform_data(|node| rewrite(node, quoted::check))?
         .transform_data(|node| rewrite(node, windows::check_default))?
         .transform_data(|node| rewrite(node, signs::check))?
         .transform_data(hide_grouping_keys)?

@@ -23,6 +23,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 pub(crate) use self::casts::{cast, repeat_cast};
 pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
+use crate::spelling;
 
 /// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
 const MAX_ARITHMETIC_DEPTH: usize = 200;
@@ -116,6 +117,9 @@ impl VisitorMut for Adapter {
                 return Break(
                     "a fraction before the unit of an interval. Write interval '1.5 days'",
                 );
+            }
+            Expr::Interval(Interval { value, .. }) => {
+                return spelling::check_months(&value.to_string());
             }
             Expr::BinaryOp {
                 op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,

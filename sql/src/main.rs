@@ -24,6 +24,7 @@ mod session;
 mod settings;
 mod sorts;
 mod source;
+mod spelling;
 mod statement;
 mod subqueries;
 mod tables;

@@ -196,8 +196,26 @@ class Numbers(Case):
     def test_a_parameter_of_the_command_line_is_read_as_a_text_in_quotes(self):
         for time, reason in [("1960-06-01 12:00:00 Europe/Oslo", "before 1970"), ("2020-06-01 12:00:00 CET", "Name a place")]:
             self.assertIn(reason, self.it.cli("sql", "SELECT now() > $1", time, code=9))
-        query = "SELECT timestamptz '2020-06-01 10:00:00+00' = $1 AS a, 'A'::bytea = $2 AS b, 0::float = $3 AS c LIMIT $4"
-        self.assertEqual(self.it.sql(query, "--", "2020-06-01 12:00:00 Europe/Oslo", r"\x41", "-0", "1"), [(True, True, True)])
+        query = "SELECT timestamptz '2020-06-01 10:00:00+00' = $1 AS a, 'A'::bytea = $2 AS b, 0::float = $3 AS c"
+        self.assertEqual(self.it.sql(query, "--", "2020-06-01 12:00:00 Europe/Oslo", r"\x41", "-0"), [(True, True, True)])
+
+    def test_a_text_has_the_type_of_its_own_comparison(self):
+        text, rows = "'2020-01-01 05:00:00'", "FROM (VALUES (date '2020-01-01', now())) v(d, t)"
+        tests = [f"d BETWEEN {text} AND t", f"d IN ({text}, t)", f"d IN ({text}, now(), t)", f"CASE d WHEN {text} THEN 1 WHEN t THEN 2 END"]
+        self.assert_as_postgresql([(f"{it} {rows}",) for it in [*tests, f"t BETWEEN {text} AND d"]])
+        self.assert_refused("Cast it", [(f"{text} BETWEEN d AND t {rows}",), (f"%s IN (d, t) {rows}", text.strip("'"))])
+
+    def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
+        time = "timestamp '2020-01-01 00:00:00'"
+        forms = ["'#'::interval", "array['#']::interval[]", f"date_bin('#', {time}, {time})", "lag(interval '1 day', 1, '#') OVER ()"]
+        forms += [f"count(*) OVER (ORDER BY t RANGE {it}'#' PRECEDING) FROM (SELECT {time} AS t) s" for it in ["", "interval "]]
+        self.assert_refused("without a unit", [(it.replace("#", text),) for it in forms for text in ["60", "1 day 5"]])
+        self.assert_refused("fraction of a month", [(it.replace("#", "1.01 months"),) for it in [*forms, "interval '#'"]])
+        self.assert_as_postgresql([(it.replace("#", "1.5 days"),) for it in forms] + [("interval '60'",), ("'11:00'::time",)])
+        self.assert_refused("without a colon", [("time '110000'",), ("time '10:00:00' > '1100'",)])
+        texts = [("date", "12-11-10"), ("date", "2020-01-02 BC"), ("interval", "0.1 days"), ("interval", "")]
+        self.assert_refused("as a parameter", [(f"%s::{of}", text) for of, text in texts])
+        self.assert_as_postgresql([("%s::interval", timedelta(days=1, microseconds=5))])
 
     def test_a_rounded_numeric_compares_as_any_other(self):
         prices = "(VALUES (1.25::numeric(10, 2), 1), (1.3::numeric(10, 2), 1))"

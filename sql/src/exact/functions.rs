@@ -18,6 +18,7 @@ use strum::{EnumIter, IntoEnumIterator, IntoStaticStr};
 use super::kernels::{self, INTERVAL, Kernel, STRICT};
 use super::{aggregates, bytes, quotients, signs, texts, zones};
 use crate::error::{fail, wrap};
+use crate::spelling;
 
 pub(super) fn overflow(of: &DataType) -> DataFusionError {
     let advice = match of {
@@ -78,6 +79,8 @@ pub(crate) enum Check {
     Logarithm,
     /// Passes a time on, or a text with one, unless the rules of its zone differ from those in PostgreSQL.
     Zone,
+    /// Passes a text on, unless a cast to the type of the second operand would misread it.
+    Spelling,
 }
 
 impl Check {
@@ -135,7 +138,7 @@ impl ScalarUDFImpl for Checked {
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
         let Some(first) = call.arg_fields.first() else { return internal_err!("no operand") };
         let is_nullable = match self.0 {
-            Check::Fits => first.is_nullable(),
+            Check::Fits | Check::Spelling => first.is_nullable(),
             Check::Unknown | Check::Nullable => true,
             _ => call.arg_fields.iter().any(|field| field.is_nullable()),
         };
@@ -185,6 +188,10 @@ impl ScalarUDFImpl for Checked {
             (Check::Fits, [value, like]) => {
                 kernels::ensure_fits(&value.to_array(call.number_rows)?, &like.data_type())?;
                 Ok(value.clone())
+            }
+            (Check::Spelling, [text, like]) => {
+                spelling::ensure_plain(&text.to_array(call.number_rows)?, &like.data_type())?;
+                Ok(text.clone())
             }
             (Check::Zone, [time]) => {
                 zones::ensure_known_rules(&time.to_array(call.number_rows)?)?;

@@ -64,7 +64,7 @@ pub(super) fn prepare(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr
 }
 
 /// Among numbers, and among times, a type with a higher rank keeps more of a text.
-fn rank(of: &DataType) -> u8 {
+pub(super) fn rank(of: &DataType) -> u8 {
     match of {
         DataType::Float64 | DataType::Timestamp(_, Some(_)) => 2,
         DataType::Float32 | DataType::Timestamp(_, None) => 1,
@@ -72,7 +72,7 @@ fn rank(of: &DataType) -> u8 {
     }
 }
 
-fn is_time(of: &DataType) -> bool {
+pub(super) fn is_time(of: &DataType) -> bool {
     matches!(of, DataType::Date32 | DataType::Timestamp(..))
 }
 
@@ -87,7 +87,7 @@ fn set_type(value: &mut Expr, to: &DataType) -> bool {
     let to = if to.is_decimal() { &DataType::Decimal128(38, 10) } else { to };
     let is_other = match field.data_type() {
         DataType::Decimal128(..) if to.is_decimal() => false,
-        of if is_time(of) => is_time(to) && of != to,
+        of if is_time(of) => is_time(to) && rank(of) != rank(to),
         of if of.is_integer() && to.is_integer() => false,
         of => of.is_numeric() && to.is_numeric() && of != to,
     };

@@ -9,10 +9,11 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, cast};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
-use super::kernels::ensure_fits;
+use super::kernels::{INTERVAL, ensure_fits};
 use super::zones::ensure_known_rules;
 use super::{Rewritten, has, rewrite};
 use crate::error::refuse;
+use crate::spelling::ensure_plain;
 
 /// Those of a `RANGE` are texts until DataFusion casts them.
 fn distances(window: &WindowFunctionParams) -> impl Iterator<Item = &ScalarValue> {
@@ -66,7 +67,12 @@ fn widen_order(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
         other => other,
     };
     key.expr = cast(key.expr.clone(), wide.clone());
-    distances(&call.params).try_for_each(|distance| ensure_fits(&distance.to_array()?, &wide))?;
+    for distance in distances(&call.params) {
+        ensure_fits(&distance.to_array()?, &wide)?;
+        if wide.is_temporal() {
+            ensure_plain(&distance.to_array()?, &INTERVAL)?;
+        }
+    }
     Ok(Transformed::yes(expression))
 }
 
@@ -91,6 +97,7 @@ pub(super) fn check_default(expression: Expr, inputs: &DFSchema) -> Rewritten<Ex
             }
             if of.is_temporal() && own.is_string() {
                 ensure_known_rules(&default.to_array()?)?;
+                ensure_plain(&default.to_array()?, &of)?;
             }
             ensure_fits(&default.to_array()?, &of)?;
         }

@@ -24,6 +24,7 @@ use pgwire::messages::extendedquery::Execute;
 
 use super::{Connection, Prepared, commands, failed, types};
 use crate::error::{fail, refuse};
+use crate::spelling;
 
 #[async_trait]
 impl QueryParser for Connection {
@@ -124,6 +125,9 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     others.parameter_format = portal.parameter_format.clone();
     let mut numerics = Vec::new();
     for (at, (bytes, of)) in others.parameters.iter_mut().zip(types).enumerate() {
+        if let Some(text) = bytes.as_ref().filter(|_| portal.parameter_format.is_text(at)) {
+            spelling::ensure_plain_parameter(text, of).map_err(failed)?;
+        }
         if *of == Type::NUMERIC_ARRAY {
             return refuse(
                 "an array of numerics as a parameter. Pass texts, as $1::text[]::numeric(10, 2)[]",

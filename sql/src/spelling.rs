@@ -1,0 +1,73 @@
+//! Refuses the texts of dates, times and intervals that the libraries would read differently from PostgreSQL.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::LazyLock;
+
+use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::error::Result;
+use datafusion_postgres::pgwire::api::Type;
+use regex_automata::meta::Regex;
+
+use crate::error::refuse;
+
+type Form = LazyLock<Regex>;
+
+fn compile(form: &str) -> Regex {
+    Regex::new(form).expect("the forms are constants")
+}
+
+/// Arrow drops the hours of a fraction of a month, and rounds a fraction of a year down.
+pub(crate) fn check_months(interval: &str) -> ControlFlow<&'static str> {
+    static FRACTION: Form = Form::new(|| compile(r"(?i-u)\.\d*\s*(mon|y|dec|c)"));
+    match FRACTION.is_match(interval) {
+        true => Break("a fraction of a month or year. Write whole months and days"),
+        false => Continue(()),
+    }
+}
+
+/// Checks texts, or lists of them, before Arrow casts them to the type.
+pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
+    if let (Some(lists), DataType::List(element)) = (texts.as_list_opt::<i32>(), to) {
+        return ensure_plain(lists.values(), element.data_type());
+    }
+    let check = |text: &str| match to {
+        // It would count months, where PostgreSQL counts seconds.
+        DataType::Interval(_) if !text.trim_end().ends_with(char::is_alphabetic) => {
+            Break("an interval without a unit at its end. Write '60 seconds'")
+        }
+        DataType::Interval(_) => check_months(text),
+        // It would count nanoseconds.
+        DataType::Time32(_) | DataType::Time64(_) if !text.contains(':') => {
+            Break("a time of day without a colon. Write '11:00:00'")
+        }
+        _ => Continue(()),
+    };
+    let texts = cast(texts, &DataType::Utf8)?;
+    texts
+        .as_string::<i32>()
+        .iter()
+        .flatten()
+        .try_for_each(check)
+        .break_value()
+        .map_or(Ok(()), refuse)
+}
+
+/// The port's library takes `12-11-10` for the year 12, ignores `BC`, and rounds `0.1 days` to hours.
+pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
+    static ISO: Form = Form::new(|| compile(r"(?-u)^\d{4}-\d\d?-\d\d?[-+:.\d TZ]*$"));
+    static SECONDS: Form = Form::new(|| compile(r"(?i-u):\d+\.\d+|\.\d+ *s"));
+    let points = || text.iter().filter(|it| **it == b'.').count();
+    match *of {
+        Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if !ISO.is_match(text) => {
+            refuse("this form of a date or time as a parameter. Write 2020-01-31 10:00:00+01")
+        }
+        Type::INTERVAL | Type::INTERVAL_ARRAY
+            if text.trim_ascii().is_empty() || points() > SECONDS.find_iter(text).count() =>
+        {
+            refuse("this interval as a parameter. Write whole numbers, except for its seconds")
+        }
+        _ => Ok(()),
+    }
+}

@@ -7,6 +7,7 @@ mod arrays;
 mod branches;
 mod bytes;
 mod casts;
+mod comparisons;
 mod fields;
 mod floats;
 mod functions;
@@ -79,26 +80,27 @@ fn prepare(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     times::ensure_no_split_sum(&node)?;
     fields::ensure_not_compared(&node)?;
     arrays::ensure_not_ordered(&node)?;
-    let all = |expression, inputs: &DFSchema| {
-        parameters::prepare(expression, inputs)?
-            .transform_data(|it| quoted::prepare(it, inputs))?
-            .transform_data(|it| texts::prepare(it, inputs))?
-            .transform_data(|it| bytes::prepare(it, inputs))?
-            .transform_data(|it| reals::prepare(it, inputs))?
-            .transform_data(|it| floats::prepare(it, inputs))?
-            .transform_data(|it| mixed::prepare(it, inputs))?
-            .transform_data(|it| casts::prepare(it, inputs))?
-            .transform_data(|it| arrays::prepare(it, inputs))?
-            .transform_data(|it| lists::prepare(it, inputs))?
-            .transform_data(|it| times::prepare(it, inputs))?
-            .transform_data(|it| quotients::prepare(it, inputs))?
-            .transform_data(|it| Ok(patterns::prepare(it)))?
-            .transform_data(nulls::prepare)
-    };
     let node = rewrite(node, |it, _| Ok(casts::as_numeric(it)))?.data;
-    let node = mixed::prepare_step(rewrite(node, all)?.data)?;
+    let node = mixed::prepare_step(rewrite(node, prepare_value)?.data)?;
     let node = nulls::prepare_step(node)?.data;
     branches::retype(windows::prepare(node)?.data).map(Transformed::yes)
+}
+
+fn prepare_value(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
+    parameters::prepare(expression, inputs)?
+        .transform_data(|it| comparisons::prepare(it, inputs))?
+        .transform_data(|it| texts::prepare(it, inputs))?
+        .transform_data(|it| bytes::prepare(it, inputs))?
+        .transform_data(|it| reals::prepare(it, inputs))?
+        .transform_data(|it| floats::prepare(it, inputs))?
+        .transform_data(|it| mixed::prepare(it, inputs))?
+        .transform_data(|it| casts::prepare(it, inputs))?
+        .transform_data(|it| arrays::prepare(it, inputs))?
+        .transform_data(|it| lists::prepare(it, inputs))?
+        .transform_data(|it| times::prepare(it, inputs))?
+        .transform_data(|it| quotients::prepare(it, inputs))?
+        .transform_data(|it| Ok(patterns::prepare(it)))?
+        .transform_data(nulls::prepare)
 }
 
 fn add_checks(node: LogicalPlan) -> Rewritten<LogicalPlan> {

@@ -12,6 +12,9 @@ use regex_automata::meta::Regex;
 
 use crate::error::refuse;
 
+/// It would lie beyond the end of the day, and count as `NULL`.
+const LEAP_SECOND: &str = "a time of day with second 60";
+
 type Form = LazyLock<Regex>;
 
 fn compile(form: &str) -> Regex {
@@ -35,13 +38,14 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
     let check = |text: &str| match to {
         // It would count months, where PostgreSQL counts seconds.
         DataType::Interval(_) if !text.trim_end().ends_with(char::is_alphabetic) => {
-            Break("an interval without a unit at its end. Write '60 seconds'")
+            Break("an interval without a unit at its end. Write '1 hour 30 seconds'")
         }
         DataType::Interval(_) => check_months(text),
         // It would count nanoseconds.
         DataType::Time32(_) | DataType::Time64(_) if !text.contains(':') => {
             Break("a time of day without a colon. Write '11:00:00'")
         }
+        DataType::Time32(_) | DataType::Time64(_) if text.contains(":60") => Break(LEAP_SECOND),
         _ => Continue(()),
     };
     let texts = cast(texts, &DataType::Utf8)?;
@@ -68,6 +72,7 @@ pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
         {
             refuse("this interval as a parameter. Write whole numbers, except for its seconds")
         }
+        Type::TIME if text.windows(3).any(|it| it == b":60") => refuse(LEAP_SECOND),
         _ => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 """Numbers and intervals are exact, or the query fails."""
 
-from datetime import timedelta
+from datetime import time, timedelta
 from decimal import Decimal
 from itertools import combinations
 
@@ -199,11 +199,19 @@ class Numbers(Case):
         query = "SELECT timestamptz '2020-06-01 10:00:00+00' = $1 AS a, 'A'::bytea = $2 AS b, 0::float = $3 AS c"
         self.assertEqual(self.it.sql(query, "--", "2020-06-01 12:00:00 Europe/Oslo", r"\x41", "-0"), [(True, True, True)])
 
-    def test_a_text_has_the_type_of_its_own_comparison(self):
-        text, rows = "'2020-01-01 05:00:00'", "FROM (VALUES (date '2020-01-01', now())) v(d, t)"
-        tests = [f"d BETWEEN {text} AND t", f"d IN ({text}, t)", f"d IN ({text}, now(), t)", f"CASE d WHEN {text} THEN 1 WHEN t THEN 2 END"]
-        self.assert_as_postgresql([(f"{it} {rows}",) for it in [*tests, f"t BETWEEN {text} AND d"]])
-        self.assert_refused("Cast it", [(f"{text} BETWEEN d AND t {rows}",), (f"%s IN (d, t) {rows}", text.strip("'"))])
+    def test_each_comparison_has_its_own_type(self):
+        text, big = "'2020-01-01 05:00:00'", 2**53
+        rows = f"FROM (VALUES (date '2020-01-01', now(), {big + 1}, 0::float8)) v(d, t, n, f)"
+        tests = [f"d BETWEEN {text} AND t", f"d IN ({text}, now())", f"t BETWEEN {text} AND d", f"t IN ({text}, d)"]
+        tests += [f"n BETWEEN f AND {big}", f"n NOT BETWEEN f AND '{big}'", "0.1 BETWEEN f AND 0.09999999999999999999", "f IN (n, 0.0)"]
+        self.assert_as_postgresql([(f"{it} {rows}",) for it in tests])
+        tests = [f"d IN ({text}, t)", f"CASE d WHEN {text} THEN 1 WHEN t THEN 2 END", f"{text} BETWEEN d AND t", f"d = ANY(ARRAY[{text}, t])"]
+        tests += [f"n IN (f, {big})", f"CASE n WHEN f THEN 1 WHEN {big} THEN 2 END", "'0.1' BETWEEN 0.1::real AND f"]
+        self.assert_refused("to one type", [(f"{it} {rows}",) for it in tests] + [(f"%s IN (d, t) {rows}", text.strip("'"))])
+
+    def test_a_parameter_keeps_its_type_in_a_result(self):
+        lists = [[True], [0.5], [timedelta(days=1, seconds=5)]]
+        self.assert_as_postgresql([("%s", time(11))] + [("(%s)[1]", it) for it in lists] + [("0.5::float8 = ANY(%s)", [0.5])])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
         time = "timestamp '2020-01-01 00:00:00'"
@@ -213,6 +221,7 @@ class Numbers(Case):
         self.assert_refused("fraction of a month", [(it.replace("#", "1.01 months"),) for it in [*forms, "interval '#'"]])
         self.assert_as_postgresql([(it.replace("#", "1.5 days"),) for it in forms] + [("interval '60'",), ("'11:00'::time",)])
         self.assert_refused("without a colon", [("time '110000'",), ("time '10:00:00' > '1100'",)])
+        self.assert_refused("second 60", [("time '23:59:60'",), ("%s::time", "23:59:60")])
         texts = [("date", "12-11-10"), ("date", "2020-01-02 BC"), ("interval", "0.1 days"), ("interval", "")]
         self.assert_refused("as a parameter", [(f"%s::{of}", text) for of, text in texts])
         self.assert_as_postgresql([("%s::interval", timedelta(days=1, microseconds=5))])

@@ -3,6 +3,7 @@
 //! `datafusion-postgres` gives the messages, the types and `pg_catalog`. Its own handlers are not used to run
 //! statements, since they run all kinds, and accept settings that they ignore.
 
+mod arrays;
 mod commands;
 mod extended;
 mod types;

@@ -207,11 +207,21 @@ class Numbers(Case):
         self.assert_as_postgresql([(f"{it} {rows}",) for it in tests])
         tests = [f"d IN ({text}, t)", f"CASE d WHEN {text} THEN 1 WHEN t THEN 2 END", f"{text} BETWEEN d AND t", f"d = ANY(ARRAY[{text}, t])"]
         tests += [f"n IN (f, {big})", f"CASE n WHEN f THEN 1 WHEN {big} THEN 2 END", "'0.1' BETWEEN 0.1::real AND f"]
+        tests += ["'10' BETWEEN '9' AND 20", "'1' IN ('01', n)", f"n IN ({big}, (SELECT max(x::float8) FROM generate_series(1, 2) u(x) WHERE x = n))"]
         self.assert_refused("to one type", [(f"{it} {rows}",) for it in tests] + [(f"%s IN (d, t) {rows}", text.strip("'"))])
 
     def test_a_parameter_keeps_its_type_in_a_result(self):
         lists = [[True], [0.5], [timedelta(days=1, seconds=5)]]
         self.assert_as_postgresql([("%s", time(11))] + [("(%s)[1]", it) for it in lists] + [("0.5::float8 = ANY(%s)", [0.5])])
+
+    def test_an_array_of_texts_keeps_its_elements(self):
+        texts = ["", "null", "NULL", None, " a", 'b "c" \\', "{d,e}", "é"]
+        self.assert_as_postgresql([("%s::text[]", it) for it in [texts, []]] + [("'b' <> ALL(%s)", texts[:3]), ("NULL::text[]",)])
+        with postgres() as peer, self.it.connect() as own:
+            for array in [' { a b , nUll,"" ,"\\x" } ', "{ }"]:
+                self.assertEqual(*(it.execute("SELECT %s::text[]", [array]).fetchall() for it in (own, peer)))
+        self.assert_refused("one dimension", [("%s::text[]", it) for it in ["{{a},{b}}", "{a,}", '{"a"b}', '{"a}', "a"]])
+        self.assert_refused("as an array", [("'a' = ANY('{a,b}'::text[])",), ("cardinality(cast('{}' AS varchar[]))",)])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
         time = "timestamp '2020-01-01 00:00:00'"

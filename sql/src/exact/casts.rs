@@ -164,6 +164,12 @@ pub(super) fn check(mut expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> 
         _ if matches!(from, DataType::Union(..)) => {
             return refuse("a cast of the result of -> at this place. Use ->>");
         }
+        // It would become the only element.
+        DataType::List(_) if !from.is_nested() && !from.is_null() => {
+            return refuse(
+                "a text or another single value as an array. Write ARRAY['a', 'b'], or use string_to_array",
+            );
+        }
         // It would write `[a, ]` for `{a,NULL}`.
         _ if to.is_string() && from.is_nested() => {
             return refuse("an array or row as a text. Use array_to_string");

@@ -3,11 +3,11 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Between, Case, Expr, ExprSchemable, not};
 
-use super::parameters::{is_time, rank};
+use super::parameters::rank;
 use super::{Rewritten, prepare_value};
 use crate::error::refuse;
 
@@ -15,7 +15,7 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
     let (tested, others): (&Expr, Vec<&Expr>) = match &expression {
         Expr::Between(test) => (&test.expr, vec![&test.low, &test.high]),
         // Items without columns share a type in PostgreSQL too.
-        Expr::InList(test) if test.list.iter().any(Expr::any_column_refs) => {
+        Expr::InList(test) if test.list.iter().any(may_vary) => {
             (&test.expr, test.list.iter().collect())
         }
         Expr::Case(Case { expr: Some(value), when_then_expr, .. }) => {
@@ -37,14 +37,26 @@ pub(super) fn prepare(expression: Expr, inputs: &DFSchema) -> Rewritten<Expr> {
             Ok(Transformed::yes(if negated { not(both) } else { both }))
         }
         _ => refuse(
-            "this comparison with several kinds of numbers or times. Cast its operands to one type",
+            "this comparison with several kinds of numbers, times or texts. Cast its operands to one type",
         ),
     }
 }
 
+fn may_vary(item: &Expr) -> bool {
+    let varies = |part: &Expr| {
+        Ok(matches!(
+            part,
+            Expr::Column(_) | Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)
+        ))
+    };
+    item.exists(varies).unwrap_or(true)
+}
+
 fn needs_several_types(tested: &DataType, others: &[DataType]) -> bool {
-    let has_rank =
-        |of: &&DataType| of.is_numeric() || is_time(of) || of.is_string() && !tested.is_string();
-    let ranks = || others.iter().filter(has_rank).map(|of| rank(of).max(rank(tested)));
+    // Two texts are compared as texts, which have no rank.
+    let common = |of: &DataType| {
+        (!of.is_string() || !tested.is_string()).then(|| rank(of).max(rank(tested)))
+    };
+    let ranks = || others.iter().filter(|of| !of.is_null()).map(common);
     ranks().min() != ranks().max()
 }

@@ -72,7 +72,7 @@ pub(super) fn rank(of: &DataType) -> u8 {
     }
 }
 
-pub(super) fn is_time(of: &DataType) -> bool {
+fn is_time(of: &DataType) -> bool {
     matches!(of, DataType::Date32 | DataType::Timestamp(..))
 }
 

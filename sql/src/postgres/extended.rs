@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::common::{ParamValues, ScalarValue};
+use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::Statement;
 use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::arrow_pg::datatypes::df::deserialize_parameters_with_server_types;
@@ -14,7 +15,7 @@ use futures_util::Sink;
 use net_sql_wire::ErrorKind;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::ExtendedQueryHandler;
-use pgwire::api::results::{FieldInfo, Response};
+use pgwire::api::results::{FieldFormat, FieldInfo, Response};
 use pgwire::api::stmt::QueryParser;
 use pgwire::api::store::{Entry, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
@@ -22,7 +23,7 @@ use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::extendedquery::Execute;
 
-use super::{Connection, Prepared, commands, failed, types};
+use super::{Connection, Prepared, arrays, commands, failed, types};
 use crate::error::{fail, refuse};
 use crate::spelling;
 
@@ -117,29 +118,18 @@ impl ExtendedQueryHandler for Connection {
     }
 }
 
-/// The values of the parameters. The library reads all but numerics, which it would round.
+/// The values of the parameters. The library reads those that `read` leaves to it.
 fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     let types = &portal.statement.statement.parameters;
     let mut others = Portal::new_cursor(String::new(), portal.statement.clone());
     others.parameters.clone_from(&portal.parameters);
     others.parameter_format = portal.parameter_format.clone();
-    let mut numerics = Vec::new();
+    let mut own = Vec::new();
     for (at, (bytes, of)) in others.parameters.iter_mut().zip(types).enumerate() {
-        if let Some(text) = bytes.as_ref().filter(|_| portal.parameter_format.is_text(at)) {
-            spelling::ensure_plain_parameter(text, of).map_err(failed)?;
-        }
-        if *of == Type::NUMERIC_ARRAY {
-            return refuse(
-                "an array of numerics as a parameter. Pass texts, as $1::text[]::numeric(10, 2)[]",
-            )
-            .map_err(failed);
-        } else if *of == Type::NUMERIC {
-            let format = portal.parameter_format.format_for(at);
-            let value = bytes.take().map(|bytes| types::numeric_parameter(&bytes, format));
-            numerics.push((
-                at,
-                value.unwrap_or(Ok(ScalarValue::Decimal128(None, 1, 0))).map_err(failed)?,
-            ));
+        let format = portal.parameter_format.format_for(at);
+        if let Some(value) = read(bytes.as_deref(), of, format).map_err(failed)? {
+            *bytes = None;
+            own.push((at, value));
         }
     }
     let types: Vec<_> = types.iter().map(Some).collect();
@@ -148,6 +138,27 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     else {
         return refuse("parameters with names").map_err(failed);
     };
-    numerics.into_iter().for_each(|(at, value)| values[at] = value.into());
+    own.into_iter().for_each(|(at, value)| values[at] = value.into());
     Ok(values)
+}
+
+/// The value of a parameter that the library would round or misread. `None` for the others.
+fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<ScalarValue>> {
+    match (of, bytes) {
+        (&Type::NUMERIC_ARRAY, _) => refuse(
+            "an array of numerics as a parameter. Pass texts, as $1::text[]::numeric(10, 2)[]",
+        ),
+        (&Type::NUMERIC, None) => Ok(Some(ScalarValue::Decimal128(None, 1, 0))),
+        (&Type::NUMERIC, Some(bytes)) => types::numeric_parameter(bytes, format).map(Some),
+        (_, None) => Ok(None),
+        _ if format == FieldFormat::Binary => Ok(None),
+        (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) => arrays::read(text).map(Some),
+        (_, Some(text)) => {
+            // Only for its syntax. The names of the types of arrays begin so.
+            if of.name().starts_with('_') {
+                arrays::read(text)?;
+            }
+            spelling::ensure_plain_parameter(text, of).map(|()| None)
+        }
+    }
 }

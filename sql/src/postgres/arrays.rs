@@ -1,0 +1,55 @@
+//! Arrays as parameters in text form ("Array Input and Output Syntax" in PostgreSQL's manual). The library takes
+//! `""` and `"null"` for `NULL`, and keeps the spaces around an element.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::error::Result;
+
+use crate::error::refuse;
+
+/// An array of texts with one dimension.
+pub(super) fn read(bytes: &[u8]) -> Result<ScalarValue> {
+    let Some(texts) = str::from_utf8(bytes).ok().and_then(elements) else {
+        return refuse(r#"this array as a parameter. Write one dimension, as in {a,"b c",NULL}"#);
+    };
+    let texts: Vec<_> = texts.into_iter().map(ScalarValue::Utf8).collect();
+    Ok(ScalarValue::List(ScalarValue::new_list_nullable(&texts, &DataType::Utf8)))
+}
+
+/// `None` for bad syntax.
+fn elements(array: &str) -> Option<Vec<Option<String>>> {
+    let mut rest = trim(trim(array).strip_prefix('{')?.strip_suffix('}')?);
+    let mut found = Vec::new();
+    while !rest.is_empty() {
+        if !found.is_empty() {
+            rest = trim(rest.strip_prefix(',')?);
+        }
+        let (element, after) = rest.strip_prefix('"').map_or_else(|| bare(rest), quoted)?;
+        found.push(element);
+        rest = trim(after);
+    }
+    Some(found)
+}
+
+fn trim(text: &str) -> &str {
+    text.trim_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b')
+}
+
+/// The first element, and the text after it.
+fn bare(text: &str) -> Option<(Option<String>, &str)> {
+    let (word, rest) = text.split_at(text.find([',', '"', '\\', '{', '}']).unwrap_or(text.len()));
+    let word = Some(trim(word)).filter(|it| !it.is_empty())?;
+    Some(((!word.eq_ignore_ascii_case("null")).then(|| word.to_owned()), rest))
+}
+
+/// As [`bare`], after an opening quote.
+fn quoted(text: &str) -> Option<(Option<String>, &str)> {
+    let (mut letters, mut element) = (text.chars(), String::new());
+    loop {
+        match letters.next()? {
+            '"' => return Some((Some(element), letters.as_str())),
+            '\\' => element.push(letters.next()?),
+            letter => element.push(letter),
+        }
+    }
+}

@@ -172,7 +172,7 @@ impl ScalarUDFImpl for Checked {
             (Check::Years, [value]) => unary(value, kernels::years_as_days),
             (Check::Nanoseconds, [value]) => unary(value, kernels::nanoseconds),
             (Check::Unknown, [list]) => unary(list, kernels::unknown),
-            (Check::Text, [value]) => return unary(value, texts::write),
+            (Check::Text, [value]) => return unary(value, texts::as_texts),
             (Check::Quotient, [_, left, right]) => {
                 let [left, right] = [left, right].map(|it| it.to_array(call.number_rows));
                 return Ok(quotients::compute(&left?, &right?, call.return_type())?.into());

@@ -77,7 +77,7 @@ pub(super) fn result_type(of: &DataType) -> DataType {
     }
 }
 
-pub(super) fn write(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+pub(crate) fn as_texts(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     fn each<T>(
         values: impl IntoIterator<Item = Option<T>>,
         write: impl Fn(T) -> String,
@@ -89,7 +89,7 @@ pub(super) fn write(array: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         DataType::List(_) => {
             let (_, offsets, values, nulls) = array.as_list::<i32>().clone().into_parts();
             let field = Field::new_list_field(DataType::Utf8, true);
-            Arc::new(ListArray::try_new(field.into(), offsets, write(&values)?, nulls)?)
+            Arc::new(ListArray::try_new(field.into(), offsets, as_texts(&values)?, nulls)?)
         }
         DataType::Boolean => each(array.as_boolean(), |it| if it { "t" } else { "f" }.to_owned()),
         DataType::Float32 => each(array.as_primitive::<Float32Type>(), |it| float(it, f32::DIGITS)),

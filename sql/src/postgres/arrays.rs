@@ -1,13 +1,24 @@
-//! Arrays as parameters in text form ("Array Input and Output Syntax" in PostgreSQL's manual). The library takes
+//! Arrays as parameters ("Array Input and Output Syntax" in PostgreSQL's manual). The library takes
 //! `""` and `"null"` for `NULL`, and keeps the spaces around an element.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
+use datafusion_postgres::pgwire::api::results::FieldFormat;
 
 use crate::error::refuse;
 
-/// An array of texts with one dimension.
+/// Refuses an array that the library would misread.
+pub(super) fn check(bytes: &[u8], format: FieldFormat) -> Result<()> {
+    // In binary, the first position follows the dimensions, the flags, the type and the length.
+    match (format, bytes.get(16..20)) {
+        (FieldFormat::Text, _) => read(bytes).map(drop),
+        (FieldFormat::Binary, None | Some([0, 0, 0, 1])) => Ok(()),
+        (FieldFormat::Binary, Some(_)) => refuse("an array whose first position is not 1"),
+    }
+}
+
+/// An array of texts with one dimension, from its text form.
 pub(super) fn read(bytes: &[u8]) -> Result<ScalarValue> {
     let Some(texts) = str::from_utf8(bytes).ok().and_then(elements) else {
         return refuse(r#"this array as a parameter. Write one dimension, as in {a,"b c",NULL}"#);

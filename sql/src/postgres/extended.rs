@@ -16,7 +16,7 @@ use net_sql_wire::ErrorKind;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::ExtendedQueryHandler;
 use pgwire::api::results::{FieldFormat, FieldInfo, Response};
-use pgwire::api::stmt::QueryParser;
+use pgwire::api::stmt::{QueryParser, StoredStatement};
 use pgwire::api::store::{Entry, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
 use pgwire::error::{PgWireError, PgWireResult};
@@ -121,7 +121,9 @@ impl ExtendedQueryHandler for Connection {
 /// The values of the parameters. The library reads those that `read` leaves to it.
 fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     let types = &portal.statement.statement.parameters;
-    let mut others = Portal::new_cursor(String::new(), portal.statement.clone());
+    // Without the client's types, which the library would prefer: for `unknown` it guesses from the value.
+    let statement = StoredStatement::new(String::new(), (), Vec::new());
+    let mut others = Portal::new_cursor(String::new(), statement.into());
     others.parameters.clone_from(&portal.parameters);
     others.parameter_format = portal.parameter_format.clone();
     let mut own = Vec::new();
@@ -151,14 +153,18 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (&Type::NUMERIC, None) => Ok(Some(ScalarValue::Decimal128(None, 1, 0))),
         (&Type::NUMERIC, Some(bytes)) => types::numeric_parameter(bytes, format).map(Some),
         (_, None) => Ok(None),
-        _ if format == FieldFormat::Binary => Ok(None),
-        (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) => arrays::read(text).map(Some),
-        (_, Some(text)) => {
-            // Only for its syntax. The names of the types of arrays begin so.
+        (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) if format == FieldFormat::Text => {
+            arrays::read(text).map(Some)
+        }
+        (_, Some(bytes)) => {
+            // PostgreSQL names the types of arrays so.
             if of.name().starts_with('_') {
-                arrays::read(text)?;
+                arrays::check(bytes, format)?;
             }
-            spelling::ensure_plain_parameter(text, of).map(|()| None)
+            if format == FieldFormat::Text {
+                spelling::ensure_plain_parameter(bytes, of)?;
+            }
+            Ok(None)
         }
     }
 }

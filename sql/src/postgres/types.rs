@@ -22,7 +22,7 @@ use datafusion_postgres::pgwire::messages::data::DataRow;
 use net_sql_wire::ErrorKind;
 
 use crate::error::{fail, refuse};
-use crate::{gaps, numeric};
+use crate::{exact, gaps, numeric};
 
 /// The position of a parameter, from 0.
 fn position(expression: &Expr) -> Option<usize> {
@@ -57,9 +57,9 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
     }
 }
 
-/// The library would take `char(n)` and `name` for texts or arrays, and fail without advice for JSON.
+/// The library would misread `char` and `name`, and fail without advice for JSON.
 pub(super) fn check(declared: &[Option<Type>]) -> Result<()> {
-    let refused = [Type::BPCHAR, Type::NAME, Type::JSON, Type::JSONB];
+    let refused = [Type::CHAR, Type::BPCHAR, Type::NAME, Type::JSON, Type::JSONB];
     match declared.iter().flatten().find(|of| refused.contains(of)) {
         Some(of) => refuse(&format!("the type {of} for a parameter. Pass a text")),
         None => Ok(()),
@@ -69,7 +69,8 @@ pub(super) fn check(declared: &[Option<Type>]) -> Result<()> {
 /// The client's types, and those that DataFusion does not infer: of `ANY($1)`, `value->>$1`, `round(x, $1)` and
 /// `LIMIT $1`.
 pub(super) fn complete(statement: &Statement, declared: &[Option<Type>]) -> Vec<Option<Type>> {
-    let mut types = Completed(declared.to_vec());
+    let mut types =
+        Completed(declared.iter().map(|of| of.clone().filter(|of| *of != Type::UNKNOWN)).collect());
     let _ = statement.visit(&mut types);
     types.0
 }
@@ -229,6 +230,10 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
         let text =
             "a result does not fit the type that the query has announced. Cast its parameters";
         return fail(ErrorKind::Invalid, text);
+    }
+    // The library would write `inf`, which clients in JavaScript read as NaN.
+    if to.is_floating() && format == FieldFormat::Text {
+        return Ok(exact::as_texts(&converted)?);
     }
     Ok(converted)
 }

@@ -225,14 +225,17 @@ class Numbers(Case):
         self.assert_refused("as an array", [("'a' = ANY('{a,b}'::text[])",), ("cardinality(cast('{}' AS varchar[]))",)])
 
     def test_a_parameter_is_read_by_its_type_and_never_by_a_guess(self):
-        unknown, text, texts, char = 705, 25, 1009, 18
+        unknown, text, texts, char, oid, time_of_day = 705, 25, 1009, 18, 26, 1083
         with self.it.connect() as own:
             run = own.pgconn.exec_params
             self.assertEqual(run(b"SELECT $1", [b'{"a": 1}'], [unknown]).get_value(0, 0), b'{"a": 1}')
             self.assertEqual(run(b"SELECT 'a,b' = ANY($1)", [b'{"a,b"}'], [unknown]).get_value(0, 0), b"t")
-            self.assertIn(b"Pass a text", run(b"SELECT $1::text", [b"01"], [char]).error_message)
+            for refused in [char, oid]:
+                self.assertIn(b"Pass a text", run(b"SELECT $1::text", [b"01"], [refused]).error_message)
+            self.assertIn(b"24:00:00", run(b"SELECT $1", [struct.pack(">q", 86400 * 10**6)], [time_of_day], [1]).error_message)
             from_zero = struct.pack(">6i", 1, 0, text, 1, 0, 1) + b"a"
             self.assertIn(b"first position", run(b"SELECT ($1)[1]", [from_zero], [texts], [1]).error_message)
+            self.assertRaises(psycopg.Error, own.execute, "SELECT %s::interval", ["3000000 hours"])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
         time = "timestamp '2020-01-01 00:00:00'"

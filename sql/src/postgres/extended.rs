@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use datafusion::arrow::temporal_conversions::MICROSECONDS_IN_DAY;
 use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
@@ -153,6 +154,12 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (&Type::NUMERIC, None) => Ok(Some(ScalarValue::Decimal128(None, 1, 0))),
         (&Type::NUMERIC, Some(bytes)) => types::numeric_parameter(bytes, format).map(Some),
         (_, None) => Ok(None),
+        // It would wrap around to midnight.
+        (&Type::TIME, Some(bytes))
+            if format == FieldFormat::Binary && bytes >= &MICROSECONDS_IN_DAY.to_be_bytes()[..] =>
+        {
+            refuse("a time of day from 24:00:00 on")
+        }
         (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) if format == FieldFormat::Text => {
             arrays::read(text).map(Some)
         }

@@ -57,11 +57,13 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
     }
 }
 
-/// The library would misread `char` and `name`, and fail without advice for JSON.
+/// Refuses the types that we do not know. The library would misread some, such as `char` and `oid`.
 pub(super) fn check(declared: &[Option<Type>]) -> Result<()> {
-    let refused = [Type::CHAR, Type::BPCHAR, Type::NAME, Type::JSON, Type::JSONB];
-    match declared.iter().flatten().find(|of| refused.contains(of)) {
-        Some(of) => refuse(&format!("the type {of} for a parameter. Pass a text")),
+    let is_known = |of: &Type| {
+        sql_type(of).is_some() || [Type::NUMERIC, Type::NUMERIC_ARRAY, Type::UNKNOWN].contains(of)
+    };
+    match declared.iter().flatten().find(|of| !is_known(of)) {
+        Some(of) => refuse(&format!("the type {of} for a parameter. Pass a text, and cast it")),
         None => Ok(()),
     }
 }

@@ -62,15 +62,21 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
 pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
     static ISO: Form = Form::new(|| compile(r"(?-u)^\d{4}-\d\d?-\d\d?[-+:.\d TZ]*$"));
     static SECONDS: Form = Form::new(|| compile(r"(?i-u):\d+\.\d+|\.\d+ *s"));
+    // It reads each number as a float.
+    static INEXACT: Form = Form::new(|| compile(r"(?i-u)(^|[^.\d])\d{10}|[\d.]e|inf|nan"));
     let points = || text.iter().filter(|it| **it == b'.').count();
     match *of {
         Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if !ISO.is_match(text) => {
             refuse("this form of a date or time as a parameter. Write 2020-01-31 10:00:00+01")
         }
         Type::INTERVAL | Type::INTERVAL_ARRAY
-            if text.trim_ascii().is_empty() || points() > SECONDS.find_iter(text).count() =>
+            if text.trim_ascii().is_empty()
+                || INEXACT.is_match(text)
+                || points() > SECONDS.find_iter(text).count() =>
         {
-            refuse("this interval as a parameter. Write whole numbers, except for its seconds")
+            refuse(
+                "this interval as a parameter. Write up to nine digits for each unit, and a fraction only for seconds",
+            )
         }
         Type::TIME if text.windows(3).any(|it| it == b":60") => refuse(LEAP_SECOND),
         _ => Ok(()),

@@ -235,6 +235,9 @@ class Numbers(Case):
             self.assertIn(b"24:00:00", run(b"SELECT $1", [struct.pack(">q", 86400 * 10**6)], [time_of_day], [1]).error_message)
             from_zero = struct.pack(">6i", 1, 0, text, 1, 0, 1) + b"a"
             self.assertIn(b"first position", run(b"SELECT ($1)[1]", [from_zero], [texts], [1]).error_message)
+            below = "SELECT count(*) > 0 FROM pg_class WHERE oid < %s"
+            self.assertEqual(own.execute(below, [str(2**31 - 1)]).fetchall(), [(True,)])
+            self.assertRaisesRegex(psycopg.Error, "an oid", own.execute, below, [str(2**31)])
             self.assertRaises(psycopg.Error, own.execute, "SELECT %s::interval", ["3000000 hours"])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
@@ -247,6 +250,7 @@ class Numbers(Case):
         self.assert_refused("without a colon", [("time '110000'",), ("time '10:00:00' > '1100'",)])
         self.assert_refused("second 60", [("time '23:59:60'",), ("%s::time", "23:59:60")])
         texts = [("date", "12-11-10"), ("date", "2020-01-02 BC"), ("interval", "0.1 days"), ("interval", "")]
+        texts += [("interval", it) for it in ["8589934592.000001 seconds", "3000000000 days", "3e9 days", "nan days"]]
         self.assert_refused("as a parameter", [(f"%s::{of}", text) for of, text in texts])
         self.assert_as_postgresql([("%s::interval", timedelta(days=1, microseconds=5))])
 

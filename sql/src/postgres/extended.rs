@@ -154,6 +154,10 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (&Type::NUMERIC, None) => Ok(Some(ScalarValue::Decimal128(None, 1, 0))),
         (&Type::NUMERIC, Some(bytes)) => types::numeric_parameter(bytes, format).map(Some),
         (_, None) => Ok(None),
+        // A column of the catalogue can give a parameter this type. It would turn negative.
+        (&Type::OID, Some(bytes)) if !is_small_oid(bytes, format) => {
+            refuse("an oid of 2^31 or more")
+        }
         // It would wrap around to midnight.
         (&Type::TIME, Some(bytes))
             if format == FieldFormat::Binary && bytes >= &MICROSECONDS_IN_DAY.to_be_bytes()[..] =>
@@ -174,4 +178,12 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
             Ok(None)
         }
     }
+}
+
+fn is_small_oid(bytes: &[u8], format: FieldFormat) -> bool {
+    let oid = match format {
+        FieldFormat::Text => str::from_utf8(bytes).ok().and_then(|it| it.trim().parse().ok()),
+        FieldFormat::Binary => bytes.try_into().ok().map(i32::from_be_bytes),
+    };
+    oid.is_some_and(|oid| oid >= 0)
 }

@@ -62,8 +62,8 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
 pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
     static ISO: Form = Form::new(|| compile(r"(?-u)^\d{4}-\d\d?-\d\d?[-+:.\d TZ]*$"));
     static SECONDS: Form = Form::new(|| compile(r"(?i-u):\d+\.\d+|\.\d+ *s"));
-    // It reads each number as a float.
-    static INEXACT: Form = Form::new(|| compile(r"(?i-u)(^|[^.\d])\d{10}|[\d.]e|inf|nan"));
+    // It reads each number as a float. A backslash in an array could hide one.
+    static INEXACT: Form = Form::new(|| compile(r"(?i-u)(^|(?u:[^.0-9]))\d{10}|[\d.]e|inf|nan|\\"));
     let points = || text.iter().filter(|it| **it == b'.').count();
     match *of {
         Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if !ISO.is_match(text) => {

@@ -13,6 +13,7 @@ use datafusion_postgres::datafusion_pg_catalog::sql::PostgresCompatibilityParser
 use net_sql_wire::ErrorKind;
 use net_sql_wire::limits::MAX_QUERY_BYTES;
 
+use crate::catalog;
 use crate::error::{fail, refuse};
 
 const OWN_TABLES: &str =
@@ -21,33 +22,32 @@ const OWN_TABLES: &str =
 static CATALOG_PARSER: LazyLock<PostgresCompatibilityParser> =
     LazyLock::new(PostgresCompatibilityParser::new);
 
-/// Whether a word shows that a driver asks about the database itself.
-fn is_about_catalog(token: &Token) -> bool {
-    let Token::Word(word) = token else { return false };
-    let word = word.value.to_ascii_lowercase();
-    let tables = datafusion_postgres::datafusion_pg_catalog::pg_catalog::PG_CATALOG_TABLES;
-    let others = ["pg_catalog", "current_user", "session_user", "current_schema", "quote_ident"];
-    tables.contains(&&*word) || others.contains(&&*word)
-}
-
-/// The statements of a text, and whether they need `pg_catalog`.
-pub(crate) fn parse(sql: &str) -> Result<(Vec<Statement>, bool)> {
+/// The statements of a text, and whether they need `pg_catalog`. `is_data` knows the names of the other tables.
+pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<Statement>, bool)> {
     if sql.len() > MAX_QUERY_BYTES {
         return fail(ErrorKind::Invalid, format!("a query has at most {MAX_QUERY_BYTES} bytes"));
     }
     let dialect = PostgreSqlDialect {};
     let tokens =
         Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(ParserError::from)?;
-    let needs_catalog = tokens.iter().any(|it| is_about_catalog(&it.token));
+    let needs_catalog = tokens.iter().any(|it| catalog::is_named_by(&it.token));
     let has_distinct = tokens
         .iter()
         .any(|it| matches!(&it.token, Token::Word(word) if word.keyword == Keyword::DISTINCT));
-    // That parser replaces difficult subqueries by NULL, so it must not see queries about data.
-    let mut statements = match needs_catalog {
-        true => CATALOG_PARSER.parse(sql)?,
-        false => Parser::new(&dialect)
-            .with_tokens_with_locations(tokens.into_iter().flat_map(split_sign).collect())
-            .parse_statements()?,
+    let plain = Parser::new(&dialect)
+        .with_tokens_with_locations(tokens.into_iter().flat_map(split_sign).collect())
+        .parse_statements();
+    let mut statements = if needs_catalog {
+        let rewritten = CATALOG_PARSER.parse(sql)?;
+        // The rewritten ones may have lost a subquery.
+        plain
+            .as_ref()
+            .unwrap_or(&rewritten)
+            .iter()
+            .try_for_each(|it| catalog::check(it, &is_data))?;
+        rewritten
+    } else {
+        plain?
     };
     for statement in &mut statements {
         if matches!(statement, Statement::ShowTables { .. })

@@ -7,6 +7,7 @@
 
 mod answer;
 mod arguments;
+mod catalog;
 mod conditions;
 mod dialect;
 mod error;

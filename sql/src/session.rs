@@ -35,6 +35,7 @@ use crate::tables::{NodeTable, UTC};
 use crate::{arguments, dialect, exact, functions, gaps, json, sorts, subqueries};
 
 pub(crate) const DATABASE: &str = "aspen";
+const LOG: &str = "log";
 
 /// DataFusion with its limits and its functions, and without tables.
 pub(crate) fn base_context() -> Result<SessionContext> {
@@ -92,7 +93,7 @@ impl Session {
             context.register_table(table.name.clone(), Arc::new(NodeTable::new(table)))?;
         }
         context.register_udf(gaps::AtTimeZone::new().into());
-        context.register_udtf("log", Arc::new(LogFunction));
+        context.register_udtf(LOG, Arc::new(LogFunction));
         functions::register(&context, Arc::clone(&settings));
         let state = context.state();
         let mut rules = state.physical_optimizers().to_vec();
@@ -107,8 +108,11 @@ impl Session {
     }
 
     pub(crate) async fn parse(&self, sql: &str) -> Result<Vec<ast::Statement>> {
-        let (statements, needs_catalog) = dialect::parse(sql)?;
         let mut state = self.state.lock().await;
+        // The schema of all names without one.
+        let tables = state.schema_for_ref(LOG)?;
+        let (statements, needs_catalog) =
+            dialect::parse(sql, |name| name == LOG || tables.table_exist(name))?;
         // Its tables take longer to load than most queries take.
         if needs_catalog && !state.scalar_functions().contains_key("pg_table_is_visible") {
             let context = SessionContext::new_with_state(state.clone());

@@ -61,23 +61,19 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
 /// The port's library takes `12-11-10` for the year 12, ignores `BC`, and rounds `0.1 days` to hours.
 pub(crate) fn ensure_plain_parameter(text: &[u8], of: &Type) -> Result<()> {
     static ISO: Form = Form::new(|| compile(r"(?-u)^\d{4}-\d\d?-\d\d?[-+:.\d TZ]*$"));
-    static SECONDS: Form = Form::new(|| compile(r"(?i-u):\d+\.\d+|\.\d+ *s"));
-    // It reads each number as a float. A backslash in an array could hide one.
-    static INEXACT: Form = Form::new(|| compile(r"(?i-u)(^|(?u:[^.0-9]))\d{10}|[\d.]e|inf|nan|\\"));
-    let points = || text.iter().filter(|it| **it == b'.').count();
+    static INTERVAL: Form = Form::new(|| {
+        let (whole, fraction) = (r"[-+]?\d{1,9}", r"(\.\d{1,6})?");
+        let (seconds, clock) =
+            (format!("{whole}{fraction} sec[a-z]*"), format!(r"{whole}:[0-5]\d:[0-5]\d{fraction}"));
+        compile(&format!(r"(?-u)^({whole} [a-z]+ )*({whole} [a-z]+|{seconds}|{clock})$"))
+    });
     match *of {
         Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if !ISO.is_match(text) => {
             refuse("this form of a date or time as a parameter. Write 2020-01-31 10:00:00+01")
         }
-        Type::INTERVAL | Type::INTERVAL_ARRAY
-            if text.trim_ascii().is_empty()
-                || INEXACT.is_match(text)
-                || points() > SECONDS.find_iter(text).count() =>
-        {
-            refuse(
-                "this interval as a parameter. Write up to nine digits for each unit, and a fraction only for seconds",
-            )
-        }
+        Type::INTERVAL if !INTERVAL.is_match(text) => refuse(
+            "this interval as a parameter. Write 1 day 02:03:04.5, with up to nine digits and six decimals",
+        ),
         Type::TIME if text.windows(3).any(|it| it == b":60") => refuse(LEAP_SECOND),
         _ => Ok(()),
     }

@@ -19,6 +19,14 @@ class Plans(Case):
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
 
+    def test_the_imitation_of_the_catalogue_never_sees_data(self):
+        count = "(SELECT count(*) FROM kv b WHERE b.key = a.key) AS n"
+        queries = [f"{count}, {other} FROM kv a" for other in ["current_user", "1 AS pg_type", "pg_catalog.upper(key)"]]
+        queries += ["(SELECT count(*) FROM public.kv WHERE key = relname) FROM pg_class", "current_user FROM log('*')"]
+        queries += ["'{a,NULL}'::text[], current_user", "quote_ident('Ab')"]
+        self.assert_refused("name of the catalogue", [(it,) for it in queries])
+        self.assertEqual(self.it.sql("SELECT current_schema()"), [("public",)])
+
     def test_a_key_needs_no_column(self):
         self.assert_as_postgresql([("row_number() OVER (ORDER BY random()) FROM generate_series(1, 3) ORDER BY 1",)])
 

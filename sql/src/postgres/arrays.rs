@@ -4,15 +4,23 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
+use datafusion_postgres::pgwire::api::Type;
 use datafusion_postgres::pgwire::api::results::FieldFormat;
 
 use crate::error::refuse;
+use crate::spelling::ensure_plain_parameter;
 
 /// Refuses an array that the library would misread.
-pub(super) fn check(bytes: &[u8], format: FieldFormat) -> Result<()> {
+pub(super) fn check(bytes: &[u8], of: &Type, format: FieldFormat) -> Result<()> {
     // In binary, the first position follows the dimensions, the flags, the type and the length.
     match (format, bytes.get(16..20)) {
-        (FieldFormat::Text, _) => read(bytes).map(drop),
+        (FieldFormat::Text, _) => {
+            let element = if *of == Type::INTERVAL_ARRAY { Type::INTERVAL } else { Type::TEXT };
+            texts(bytes)?
+                .iter()
+                .flatten()
+                .try_for_each(|it| ensure_plain_parameter(it.as_bytes(), &element))
+        }
         (FieldFormat::Binary, None | Some([0, 0, 0, 1])) => Ok(()),
         (FieldFormat::Binary, Some(_)) => refuse("an array whose first position is not 1"),
     }
@@ -20,11 +28,15 @@ pub(super) fn check(bytes: &[u8], format: FieldFormat) -> Result<()> {
 
 /// An array of texts with one dimension, from its text form.
 pub(super) fn read(bytes: &[u8]) -> Result<ScalarValue> {
-    let Some(texts) = str::from_utf8(bytes).ok().and_then(elements) else {
-        return refuse(r#"this array as a parameter. Write one dimension, as in {a,"b c",NULL}"#);
-    };
-    let texts: Vec<_> = texts.into_iter().map(ScalarValue::Utf8).collect();
+    let texts: Vec<_> = texts(bytes)?.into_iter().map(ScalarValue::Utf8).collect();
     Ok(ScalarValue::List(ScalarValue::new_list_nullable(&texts, &DataType::Utf8)))
+}
+
+fn texts(array: &[u8]) -> Result<Vec<Option<String>>> {
+    match str::from_utf8(array).ok().and_then(elements) {
+        Some(texts) => Ok(texts),
+        None => refuse(r#"this array as a parameter. Write one dimension, as in {a,"b c",NULL}"#),
+    }
 }
 
 /// `None` for bad syntax.

@@ -170,7 +170,7 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (_, Some(bytes)) => {
             // PostgreSQL names the types of arrays so.
             if of.name().starts_with('_') {
-                arrays::check(bytes, format)?;
+                arrays::check(bytes, of, format)?;
             }
             if format == FieldFormat::Text {
                 spelling::ensure_plain_parameter(bytes, of)?;

@@ -1,11 +1,11 @@
 //! Keeps the imitation of `pg_catalog` away from data. Its parser replaces difficult subqueries by `NULL` and drops
 //! `COLLATE`, and its functions answer only well enough for drivers.
 
-use std::ops::ControlFlow::{Break, Continue};
+use std::ops::ControlFlow::{self, Continue};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArguments, Statement, visit_expressions, visit_relations,
+    Expr, FunctionArguments, Query, Statement, TableFactor, Visit, Visitor,
 };
 use datafusion::sql::sqlparser::tokenizer::Token;
 
@@ -32,23 +32,52 @@ pub(crate) fn is_named_by(token: &Token) -> bool {
 
 /// Lets a statement read the catalogue alone, or ask for a plain value such as `current_user`.
 pub(crate) fn check(statement: &Statement, is_data: impl Fn(&str) -> bool) -> Result<()> {
-    let (mut reads_catalog, mut reads_data) = (false, false);
-    let _ = visit_relations(statement, |table| {
-        for part in table.0.iter().filter_map(|it| it.as_ident()) {
-            let name = part.value.to_ascii_lowercase();
-            reads_catalog |= name.starts_with("pg_") || name == "information_schema";
-            reads_data |= is_data(&name);
-        }
-        Continue::<()>(())
-    });
-    let computes =
-        visit_expressions(statement, |it| if is_plain(it) { Continue(()) } else { Break(()) });
-    match reads_data || !reads_catalog && computes.is_break() {
+    let mut found = Uses::default();
+    let _ = statement.visit(&mut found);
+    let reads_catalog = found.tables.iter().any(|it| is_catalog(it));
+    let reads_data = found.tables.iter().any(|it| is_data(it));
+    match reads_data || found.hides_catalog || !reads_catalog && found.computes {
         true => refuse(
             "a name of the catalogue, such as pg_class, current_user or quote_ident, beside other tables or in a \
              computation. Ask in a query of its own",
         ),
         false => Ok(()),
+    }
+}
+
+fn is_catalog(name: &str) -> bool {
+    name.starts_with("pg_") || name == "information_schema"
+}
+
+#[derive(Default)]
+struct Uses {
+    /// The names of tables, of functions in `FROM`, and of their schemas.
+    tables: Vec<String>,
+    /// Whether `WITH` defines a name of the catalogue.
+    hides_catalog: bool,
+    computes: bool,
+}
+
+impl Visitor for Uses {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        let mut own = query.with.iter().flat_map(|with| &with.cte_tables);
+        self.hides_catalog |= own.any(|it| is_catalog(&it.alias.name.value.to_ascii_lowercase()));
+        Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, .. } | TableFactor::Function { name, .. } = table {
+            let parts = name.0.iter().filter_map(|it| it.as_ident());
+            self.tables.extend(parts.map(|it| it.value.to_ascii_lowercase()));
+        }
+        Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, value: &Expr) -> ControlFlow<()> {
+        self.computes |= !is_plain(value);
+        Continue(())
     }
 }
 

@@ -119,7 +119,7 @@ impl VisitorMut for Adapter {
                 );
             }
             Expr::Interval(Interval { value, .. }) => {
-                return spelling::check_months(&value.to_string());
+                return spelling::check_fractions(&value.to_string());
             }
             Expr::BinaryOp {
                 op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,

@@ -21,11 +21,14 @@ fn compile(form: &str) -> Regex {
     Regex::new(form).expect("the forms are constants")
 }
 
-/// Arrow drops the hours of a fraction of a month, and rounds a fraction of a year down.
-pub(crate) fn check_months(interval: &str) -> ControlFlow<&'static str> {
-    static FRACTION: Form = Form::new(|| compile(r"(?i-u)\.\d*\s*(mon|y|dec|c)"));
-    match FRACTION.is_match(interval) {
-        true => Break("a fraction of a month or year. Write whole months and days"),
+/// Arrow drops the hours of a fraction of a month, and keeps the nanoseconds that PostgreSQL rounds.
+pub(crate) fn check_fractions(interval: &str) -> ControlFlow<&'static str> {
+    static INEXACT: Form =
+        Form::new(|| compile(r"(?i-u)\.(\d*\s*(mon|y|dec|c|us|mic)|\d{4,}\s*(ms|mil)|\d{7})"));
+    match INEXACT.is_match(interval) {
+        true => Break(
+            "a fraction of a month, a year or a microsecond. Write whole ones, and up to six decimals",
+        ),
         false => Continue(()),
     }
 }
@@ -40,7 +43,7 @@ pub(crate) fn ensure_plain(texts: &ArrayRef, to: &DataType) -> Result<()> {
         DataType::Interval(_) if !text.trim_end().ends_with(char::is_alphabetic) => {
             Break("an interval without a unit at its end. Write '1 hour 30 seconds'")
         }
-        DataType::Interval(_) => check_months(text),
+        DataType::Interval(_) => check_fractions(text),
         // It would count nanoseconds.
         DataType::Time32(_) | DataType::Time64(_) if !text.contains(':') => {
             Break("a time of day without a colon. Write '11:00:00'")

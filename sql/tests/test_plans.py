@@ -24,6 +24,7 @@ class Plans(Case):
         queries = [f"{count}, {other} FROM kv a" for other in ["current_user", "1 AS pg_type", "pg_catalog.upper(key)"]]
         queries += ["(SELECT count(*) FROM public.kv WHERE key = relname) FROM pg_class", "current_user FROM log('*')"]
         queries += ["'{a,NULL}'::text[], current_user", "quote_ident('Ab')"]
+        queries += ["* FROM (WITH pg_x AS (SELECT 1) SELECT quote_ident('Ab') FROM pg_x) t", "1 FROM pg_class, LATERAL log('*')"]
         self.assert_refused("name of the catalogue", [(it,) for it in queries])
         self.assertEqual(self.it.sql("SELECT current_schema()"), [("public",)])
 

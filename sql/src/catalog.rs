@@ -51,7 +51,7 @@ fn is_catalog(name: &str) -> bool {
 
 #[derive(Default)]
 struct Uses {
-    /// The names of tables, of functions in `FROM`, and of their schemas.
+    /// The names of tables and their schemas, and of functions in `FROM`.
     tables: Vec<String>,
     /// Whether `WITH` defines a name of the catalogue.
     hides_catalog: bool,
@@ -68,10 +68,16 @@ impl Visitor for Uses {
     }
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { name, .. } | TableFactor::Function { name, .. } = table {
-            let parts = name.0.iter().filter_map(|it| it.as_ident());
-            self.tables.extend(parts.map(|it| it.value.to_ascii_lowercase()));
-        }
+        let names = match table {
+            TableFactor::Table { name, args: None, .. } => &name.0[..],
+            // The parser would drop the schema of a function.
+            TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
+                &name.0[name.0.len().saturating_sub(1)..]
+            }
+            _ => &[],
+        };
+        self.tables
+            .extend(names.iter().filter_map(|it| Some(it.as_ident()?.value.to_ascii_lowercase())));
         Continue(())
     }
 

@@ -30,6 +30,7 @@ pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<St
     let dialect = PostgreSqlDialect {};
     let tokens =
         Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(ParserError::from)?;
+    ensure_no_precision(&tokens)?;
     let needs_catalog = tokens.iter().any(|it| catalog::is_named_by(&it.token));
     let has_distinct = tokens
         .iter()
@@ -72,6 +73,17 @@ pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<St
         crate::gaps::adapt(statement)?;
     }
     Ok((statements, needs_catalog))
+}
+
+/// The parser drops the precision of `interval(0) '1.9 seconds'`.
+fn ensure_no_precision(tokens: &[TokenWithSpan]) -> Result<()> {
+    let tokens =
+        || tokens.iter().map(|it| &it.token).filter(|it| !matches!(it, Token::Whitespace(_)));
+    let is_precision = |pair: (&Token, &Token)| matches!(pair, (Token::Word(word), Token::LParen) if word.keyword == Keyword::INTERVAL);
+    match tokens().zip(tokens().skip(1)).any(is_precision) {
+        true => refuse("parentheses after interval. Write interval '1.5 seconds'"),
+        false => Ok(()),
+    }
 }
 
 /// The parser reads `a IS DISTINCT FROM b AND c` as `a IS DISTINCT FROM (b AND c)`. This puts the comparison in

@@ -111,16 +111,7 @@ impl VisitorMut for Adapter {
             Expr::SimilarTo { .. } => {
                 return Break("SIMILAR TO. Use LIKE, or ~ with a regular expression");
             }
-            Expr::Interval(Interval { value, leading_field: Some(unit), .. })
-                if *unit != DateTimeField::Second && value.to_string().contains('.') =>
-            {
-                return Break(
-                    "a fraction before the unit of an interval. Write interval '1.5 days'",
-                );
-            }
-            Expr::Interval(Interval { value, .. }) => {
-                return spelling::check_fractions(&value.to_string());
-            }
+            Expr::Interval(interval) => return check_interval(interval),
             Expr::BinaryOp {
                 op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,
                 ..
@@ -178,6 +169,17 @@ impl VisitorMut for Adapter {
             }
         }
         Continue(())
+    }
+}
+
+fn check_interval(interval: &Interval) -> ControlFlow<&'static str> {
+    use DateTimeField::{Day, Hour, Minute, Month, Second, Year};
+    let text = interval.value.to_string();
+    match interval.leading_field {
+        None | Some(Second) => spelling::check_fractions(&text),
+        Some(Year | Month | Day | Hour | Minute) if !text.contains('.') => Continue(()),
+        // PostgreSQL drops a fraction there, and takes another unit for the name of the column.
+        Some(_) => Break("this unit after the quotes of an interval. Write interval '1.5 days'"),
     }
 }
 

@@ -246,6 +246,7 @@ class Numbers(Case):
         forms += [f"count(*) OVER (ORDER BY t RANGE {it}'#' PRECEDING) FROM (SELECT {time} AS t) s" for it in ["", "interval "]]
         self.assert_refused("without a unit", [(it.replace("#", text),) for it in forms for text in ["60", "1 day 5"]])
         self.assert_refused("fraction of a month", [(it.replace("#", "1.01 months"),) for it in [*forms, "interval '#'"]])
+        self.assert_refused("Write interval", [("interval(0) '1.9 seconds'",), ("interval '2' days",), ("interval '2' week",)])
         self.assert_refused("or a microsecond", [(f"interval '{it}'",) for it in ["1.9999999", "1.0005 ms", "1.5 microseconds"]])
         self.assert_as_postgresql([(it.replace("#", "1.5 days"),) for it in forms] + [("interval '60'",), ("'11:00'::time",)])
         self.assert_refused("without a colon", [("time '110000'",), ("time '10:00:00' > '1100'",)])

@@ -25,6 +25,7 @@ class Plans(Case):
         queries += ["(SELECT count(*) FROM public.kv WHERE key = relname) FROM pg_class", "current_user FROM log('*')"]
         queries += ["'{a,NULL}'::text[], current_user", "quote_ident('Ab')"]
         queries += ["* FROM (WITH pg_x AS (SELECT 1) SELECT quote_ident('Ab') FROM pg_x) t", "1 FROM pg_class, LATERAL log('*')"]
+        queries += ["quote_ident('Ab') FROM pg_catalog.generate_series(1, 1)"]
         self.assert_refused("name of the catalogue", [(it,) for it in queries])
         self.assertEqual(self.it.sql("SELECT current_schema()"), [("public",)])
 

@@ -2,6 +2,7 @@
 
 mod arrays;
 mod casts;
+mod intervals;
 mod joins;
 mod operators;
 mod orders;
@@ -13,9 +14,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DateTimeField, Expr, Ident, Interval, Query, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, Statement, TableAlias, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
-    visit_expressions_mut,
+    BinaryOperator, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
+    TableAlias, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -23,7 +23,6 @@ use datafusion::sql::sqlparser::parser::Parser;
 pub(crate) use self::casts::{cast, repeat_cast};
 pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
-use crate::spelling;
 
 /// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
 const MAX_ARITHMETIC_DEPTH: usize = 200;
@@ -111,7 +110,6 @@ impl VisitorMut for Adapter {
             Expr::SimilarTo { .. } => {
                 return Break("SIMILAR TO. Use LIKE, or ~ with a regular expression");
             }
-            Expr::Interval(interval) => return check_interval(interval),
             Expr::BinaryOp {
                 op: BinaryOperator::HashArrow | BinaryOperator::HashLongArrow,
                 ..
@@ -163,23 +161,13 @@ impl VisitorMut for Adapter {
                     .map_or(Break("this cast. Leave out the length or precision"), Continue);
             }
             _ => {
+                intervals::adapt(expression)?;
                 arrays::adapt(expression)?;
                 sets::adapt(expression)?;
                 return rows::adapt(expression);
             }
         }
         Continue(())
-    }
-}
-
-fn check_interval(interval: &Interval) -> ControlFlow<&'static str> {
-    use DateTimeField::{Day, Hour, Minute, Month, Second, Year};
-    let text = interval.value.to_string();
-    match interval.leading_field {
-        None | Some(Second) => spelling::check_fractions(&text),
-        Some(Year | Month | Day | Hour | Minute) if !text.contains('.') => Continue(()),
-        // PostgreSQL drops a fraction there, and takes another unit for the name of the column.
-        Some(_) => Break("this unit after the quotes of an interval. Write interval '1.5 days'"),
     }
 }
 

@@ -462,6 +462,11 @@ class Numbers(Case):
                 [(before,)] = own.execute("SELECT now()")
                 self.assertGreater(own.execute(query, prepare=is_prepared).fetchone()[0], before)
 
+    def test_a_literal_interval_is_read_as_a_whole(self):
+        values = ["'1 hour 30 minutes'", "'-1 day 2 hours'", "'-2' day", "'1.5' second"]
+        self.assert_as_postgresql([(f"timestamp '2020-01-02 00:00:00' + -interval {it}",) for it in values])
+        self.assert_refused("not supported", [("interval - 1 FROM (SELECT 5 AS interval) t",), ("interval '1 hour 2' day",)])
+
     def test_intervals_compare_by_their_length(self):
         days = "timestamp '2020-01-03 00:00:00' - timestamp '2020-01-01 00:00:00'"
         self.assert_as_postgresql([

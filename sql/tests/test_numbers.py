@@ -466,6 +466,11 @@ class Numbers(Case):
         values = ["'1 hour 30 minutes'", "'-1 day 2 hours'", "'-2' day", "'1.5' second"]
         self.assert_as_postgresql([(f"timestamp '2020-01-02 00:00:00' + -interval {it}",) for it in values])
         self.assert_refused("not supported", [("interval - 1 FROM (SELECT 5 AS interval) t",), ("interval '1 hour 2' day",)])
+        frame = "count(*) OVER (ORDER BY t RANGE interval # PRECEDING) FROM (SELECT now() AS t) s"
+        self.assert_refused("TO or a precision", [(frame.replace("#", it),) for it in ["'1' day to hour", "'1.9' second(0)"]])
+
+    def test_the_name_of_a_column_is_never_taken_for_a_literal(self):
+        self.assert_refused("Put AS", [(f'{name} "Id" FROM (SELECT 5 AS {name}) t',) for name in ["text", "json", "time", "bytes"]])
 
     def test_intervals_compare_by_their_length(self):
         days = "timestamp '2020-01-03 00:00:00' - timestamp '2020-01-01 00:00:00'"

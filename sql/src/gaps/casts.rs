@@ -71,6 +71,14 @@ fn shortens(to: &DataType) -> bool {
 /// Rewrites the literals that DataFusion would read inexactly, or not at all.
 pub(super) fn adapt_literal(literal: &mut Expr) -> ControlFlow<&'static str> {
     match literal {
+        // In PostgreSQL, `text "Message"` is a column with another name.
+        Expr::TypedString(TypedString { value, .. })
+            if matches!(value.value, Value::DoubleQuotedString(_)) =>
+        {
+            return Break(
+                "a name in double quotes right after the name of a type. Put AS between them",
+            );
+        }
         Expr::TypedString(TypedString { data_type, value, .. })
             if shortens(data_type) || matches!(data_type, DataType::JSON | DataType::JSONB) =>
         {

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::sql::sqlparser::ast::DateTimeField::{Day, Hour, Minute, Month, Second, Year};
-use datafusion::sql::sqlparser::ast::{Expr, Interval, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{Expr, Interval, UnaryOperator, Value};
 
 use crate::spelling;
 
@@ -21,7 +21,9 @@ pub(super) fn adapt(expression: &mut Expr) -> ControlFlow<&'static str> {
 
 fn check(interval: &Interval) -> ControlFlow<&'static str> {
     let text = match &*interval.value {
-        Expr::Value(literal) => literal.clone().into_string(),
+        Expr::Value(literal) if !matches!(literal.value, Value::DoubleQuotedString(_)) => {
+            literal.clone().into_string()
+        }
         _ => None,
     };
     // In PostgreSQL, `interval - 1` reads a column.
@@ -30,6 +32,11 @@ fn check(interval: &Interval) -> ControlFlow<&'static str> {
             "interval without a text in quotes. Put a column of that name in double quotes",
         );
     };
+    let precision = interval.leading_precision.or(interval.fractional_seconds_precision);
+    // A window's frame would ignore both.
+    if interval.last_field.is_some() || precision.is_some() {
+        return Break("TO or a precision after an interval. Write interval '1 day 2 hours'");
+    }
     match interval.leading_field {
         None | Some(Second) => spelling::check_fractions(&text),
         Some(Year | Month | Day | Hour | Minute) if text.parse::<i64>().is_ok() => Continue(()),

@@ -8,6 +8,7 @@ mod operators;
 mod orders;
 mod rows;
 mod sets;
+mod windows;
 mod zones;
 
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -100,6 +101,7 @@ impl VisitorMut for Adapter {
             casts::cast_from_text(expr, data_type);
         }
         orders::check_call(expression)?;
+        windows::check_call(expression)?;
         rows::check(expression)?;
         operators::check(expression)
     }
@@ -223,6 +225,7 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
             select.from.iter().try_for_each(joins::check)?;
             select.projection.iter().try_for_each(check_alias)?;
             sets::check(select)?;
+            windows::check_definitions(select)?;
             orders::name_positions(select)?;
             name_calls(&mut select.projection);
         }

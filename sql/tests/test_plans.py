@@ -29,6 +29,12 @@ class Plans(Case):
         self.assert_refused("name of the catalogue", [(it,) for it in queries])
         self.assertEqual(self.it.sql("SELECT current_schema()"), [("public",)])
 
+    def test_a_window_never_loses_the_one_that_it_builds_on(self):
+        rows = "FROM (VALUES (1), (2), (3)) v(x) WINDOW w AS (PARTITION BY x %% 2)"
+        self.assert_as_postgresql([(f"sum(x) OVER w {rows} ORDER BY x",)])
+        queries = [f"sum(x) OVER (w) {rows}", f"sum(x) OVER (w ORDER BY x) {rows}", f"sum(x) OVER u {rows}, u AS (w ORDER BY x)"]
+        self.assert_refused("builds on another", [(it,) for it in queries])
+
     def test_a_key_needs_no_column(self):
         self.assert_as_postgresql([("row_number() OVER (ORDER BY random()) FROM generate_series(1, 3) ORDER BY 1",)])
 

@@ -52,6 +52,7 @@ impl VisitorMut for Adapter {
             .iter()
             .flat_map(|with| &with.cte_tables)
             .try_for_each(|it| check_columns(&it.alias))?;
+        windows::ensure_no_name(&query.order_by)?;
         orders::flatten(query)?;
         orders::bare_positions(query);
         orders::number_sort_keys(query);

@@ -34,6 +34,11 @@ class Plans(Case):
         self.assert_as_postgresql([(f"sum(x) OVER w {rows} ORDER BY x",)])
         queries = [f"sum(x) OVER (w) {rows}", f"sum(x) OVER (w ORDER BY x) {rows}", f"sum(x) OVER u {rows}, u AS (w ORDER BY x)"]
         self.assert_refused("builds on another", [(it,) for it in queries])
+        queries = [f"x {rows} ORDER BY sum(x) OVER w", f"DISTINCT ON (count(*) OVER w) x {rows}", f"(SELECT sum(x) OVER w {rows}) AS a WINDOW w AS ()"]
+        self.assert_refused("name of a window", [(it,) for it in queries])
+
+    def test_an_aggregate_obeys_distinct_or_fails(self):
+        self.assert_refused("DISTINCT in this call", [("regr_count(DISTINCT 1, 2)",), ("bit_xor(DISTINCT 1)",)])
 
     def test_a_key_needs_no_column(self):
         self.assert_as_postgresql([("row_number() OVER (ORDER BY random()) FROM generate_series(1, 3) ORDER BY 1",)])

@@ -32,10 +32,12 @@ class Plans(Case):
     def test_a_window_never_loses_the_one_that_it_builds_on(self):
         rows = "FROM (VALUES (1), (2), (3)) v(x) WINDOW w AS (PARTITION BY x %% 2)"
         self.assert_as_postgresql([(f"sum(x) OVER w {rows} ORDER BY x",)])
-        queries = [f"sum(x) OVER (w) {rows}", f"sum(x) OVER (w ORDER BY x) {rows}", f"sum(x) OVER u {rows}, u AS (w ORDER BY x)"]
+        queries = [f"sum(x) OVER (w {it}), min(x) OVER w {rows}" for it in ["", "ORDER BY x"]]
+        queries += [f"sum(x) OVER u, min(x) OVER w {rows}, u AS (w ORDER BY x)"]
         self.assert_refused("builds on another", [(it,) for it in queries])
         queries = [f"x {rows} ORDER BY sum(x) OVER w", f"DISTINCT ON (count(*) OVER w) x {rows}", f"(SELECT sum(x) OVER w {rows}) AS a WINDOW w AS ()"]
         self.assert_refused("name of a window", [(it,) for it in queries])
+        self.assert_refused("no result column uses", [(f"x {rows}",)])
 
     def test_an_aggregate_obeys_distinct_or_fails(self):
         self.assert_refused("DISTINCT in this call", [("regr_count(DISTINCT 1, 2)",), ("bit_xor(DISTINCT 1)",)])

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::sql::sqlparser::ast::{
-    DuplicateTreatment, Expr, FunctionArguments, NamedWindowExpr, Select, Visit, WindowType,
+    DuplicateTreatment, Expr, FunctionArguments, Ident, NamedWindowExpr, Select, Visit, WindowType,
     visit_expressions,
 };
 
@@ -11,7 +11,7 @@ const ADVICE: &str = "a window that builds on another. Write OVER w, or the whol
 
 /// The aggregates that obey `DISTINCT`, fail for it, or give the same result with it.
 const TAKE_DISTINCT: &str = "array_agg avg bit_and bit_or bool_and bool_or count max median min stddev stddev_pop \
-    stddev_samp string_agg sum var_pop var_samp variance";
+    stddev_samp string_agg sum var_pop var_samp";
 
 pub(super) fn check_call(expression: &Expr) -> ControlFlow<&'static str> {
     let Expr::Function(call) = expression else { return Continue(()) };
@@ -47,8 +47,22 @@ pub(super) fn check_definitions(select: &Select) -> ControlFlow<&'static str> {
             _ => Continue(()),
         })?;
     }
+    // In PostgreSQL, its aggregates and series count all the same.
+    if !select.named_window.iter().all(|it| is_used(&it.0, select)) {
+        return Break("a window that no result column uses. Leave it out, or spell its name alike");
+    }
     select.named_window.iter().try_for_each(|definition| match &definition.1 {
         NamedWindowExpr::WindowSpec(window) if window.window_name.is_none() => Continue(()),
         NamedWindowExpr::WindowSpec(_) | NamedWindowExpr::NamedWindow(_) => Break(ADVICE),
     })
+}
+
+fn is_used(window: &Ident, select: &Select) -> bool {
+    let search = visit_expressions(&select.projection, |it| match it {
+        Expr::Function(call) if matches!(&call.over, Some(WindowType::NamedWindow(name)) if name == window) => {
+            Break(())
+        }
+        _ => Continue(()),
+    });
+    search.is_break()
 }

@@ -83,7 +83,9 @@ async fn bind(session: &Session, plan: LogicalPlan, parameters: &str) -> Result<
     for (number, value) in (1..).zip(given) {
         scalars.push(match (value, types.get(&format!("${number}"))) {
             (Value::String(text), Some(Some(of))) if of.is_decimal() => numeric::parse(&text)?,
-            (Value::String(text), Some(Some(of))) => session.read(text, of).await?,
+            (Value::String(text), Some(Some(of))) if *of != DataType::Utf8 => {
+                session.read(text, of).await?
+            }
             (Value::String(text), _) => text.into(),
             (Value::Null, _) => ScalarValue::Null,
             (Value::Bool(flag), _) => flag.into(),

@@ -130,6 +130,9 @@ fn present(fields: &ArrayRef) -> Option<NullBuffer> {
 }
 
 fn exceeds_limits(text: &str) -> bool {
+    if text.len() <= 2 * MAX_DEPTH {
+        return false;
+    }
     // Both counts use vector instructions, and spare most texts the loop.
     let count = |test: fn(&u8) -> bool| text.bytes().filter(test).count();
     if count(|it| matches!(it, b'[' | b'{')) <= MAX_DEPTH && count(u8::is_ascii_digit) <= MAX_DIGITS

@@ -2,6 +2,7 @@
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
+use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan, Operator};
 
@@ -11,7 +12,9 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let check = |node: &LogicalPlan| {
         check_nulls(node)?;
         check_correlation(node)?;
-        node.apply_expressions(|expression| expression.apply(check_join))
+        node.apply_expressions(|expression| {
+            expression.apply(|part| check_aggregate(part).and_then(|()| check_join(part)))
+        })
     };
     plan.apply_with_subqueries(check).map(drop)
 }
@@ -85,6 +88,26 @@ fn check_correlation(node: &LogicalPlan) -> Result<()> {
         _ => return Ok(()),
     };
     refuse(&format!("{step} over these rows, which depend on the outer row. Use a join"))
+}
+
+/// In PostgreSQL, an aggregate of only outer columns groups the outer query ("Aggregate Expressions" in its
+/// manual). DataFusion groups the subquery, and cannot run the other aggregates that read an outer row.
+fn check_aggregate(call: &Expr) -> Result<()> {
+    let check = |reads_outer: bool| match reads_outer {
+        true => refuse("a column of the outer row within an aggregate. Use a join"),
+        false => Ok(TreeNodeRecursion::Continue),
+    };
+    if matches!(call, Expr::AggregateFunction(_)) {
+        call.apply(|part| match part {
+            Expr::ScalarSubquery(query)
+            | Expr::Exists(Exists { subquery: query, .. })
+            | Expr::InSubquery(InSubquery { subquery: query, .. }) => {
+                query.subquery.apply_with_subqueries(|step| check(step.contains_outer_reference()))
+            }
+            _ => check(matches!(part, Expr::OuterReferenceColumn(..))),
+        })?;
+    }
+    Ok(())
 }
 
 /// An aggregate without `GROUP BY` has a row even without input. DataFusion's join for such a subquery has none,

@@ -238,7 +238,8 @@ class Numbers(Case):
             below = "SELECT count(*) > 0 FROM pg_class WHERE oid < %s"
             self.assertEqual(own.execute(below, [str(2**31 - 1)]).fetchall(), [(True,)])
             self.assertRaisesRegex(psycopg.Error, "an oid", own.execute, below, [str(2**31)])
-            self.assertRaises(psycopg.Error, own.execute, "SELECT %s::interval", ["3000000 hours"])
+            self.assertIn(b"292 years", run(b"SELECT $1::interval", [struct.pack(">qii", -2**62, 0, 0)], [unknown], [1]).error_message)
+        self.assert_refused("292 years", [("%s::interval", "3000000 hours"), ("(%s::interval[])[1]", '{"1 day",3000000:00:00}')])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):
         time = "timestamp '2020-01-01 00:00:00'"

@@ -32,8 +32,8 @@ class Plans(Case):
     def test_a_window_never_loses_the_one_that_it_builds_on(self):
         rows = "FROM (VALUES (1), (2), (3)) v(x) WINDOW w AS (PARTITION BY x %% 2)"
         self.assert_as_postgresql([(f"sum(x) OVER w {rows} ORDER BY x",)])
-        queries = [f"sum(x) OVER (w {it}), min(x) OVER w {rows}" for it in ["", "ORDER BY x"]]
-        queries += [f"sum(x) OVER u, min(x) OVER w {rows}, u AS (w ORDER BY x)"]
+        queries = [f"sum(x) OVER (w {it}) {rows}" for it in ["", "ORDER BY x"]]
+        queries += [f"sum(x) OVER u {rows}, u AS (w ORDER BY x)"]
         self.assert_refused("builds on another", [(it,) for it in queries])
         queries = [f"x {rows} ORDER BY sum(x) OVER w", f"DISTINCT ON (count(*) OVER w) x {rows}", f"(SELECT sum(x) OVER w {rows}) AS a WINDOW w AS ()"]
         self.assert_refused("name of a window", [(it,) for it in queries])
@@ -79,6 +79,12 @@ class Plans(Case):
         rows = f"(SELECT *, to_timestamp(b * 86400 + e) AS t FROM {INNER}) j"
         queries = [f"x, (SELECT count(*) FROM {rows} WHERE #) FROM {OUTER}", f"* FROM {OUTER}, LATERAL (SELECT sum(e) FROM {rows} WHERE #) s"]
         self.assert_as_postgresql([(f"{query.replace('#', key)} ORDER BY x",) for query in queries for key in keys])
+
+    def test_an_aggregate_of_the_outer_row_is_refused(self):
+        calls = ["sum(x)", "count(*) FILTER (WHERE x > 1)", "array_agg(1 ORDER BY x)", "sum((SELECT x))", "sum((SELECT (SELECT x)))"]
+        subqueries = [f"{call} FROM {INNER}" for call in calls] + ["1 ORDER BY sum(x)", "1 FROM (SELECT 1 AS a) a JOIN (SELECT 1 AS b) b ON b = sum(x)"]
+        self.assert_refused("within an aggregate", [(f"count(*) FROM (SELECT (SELECT {it}) FROM {OUTER}) s",) for it in subqueries])
+        self.assert_as_postgresql([(f"sum(x * (SELECT count(*) FROM {INNER})) FROM {OUTER}",)])
 
     def test_a_subquery_without_rows_is_null_and_its_aggregate_has_a_row(self):
         rows = f"FROM {INNER} WHERE b = x"

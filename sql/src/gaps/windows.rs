@@ -47,14 +47,17 @@ pub(super) fn check_definitions(select: &Select) -> ControlFlow<&'static str> {
             _ => Continue(()),
         })?;
     }
-    // In PostgreSQL, its aggregates and series count all the same.
-    if !select.named_window.iter().all(|it| is_used(&it.0, select)) {
-        return Break("a window that no result column uses. Leave it out, or spell its name alike");
-    }
     select.named_window.iter().try_for_each(|definition| match &definition.1 {
         NamedWindowExpr::WindowSpec(window) if window.window_name.is_none() => Continue(()),
         NamedWindowExpr::WindowSpec(_) | NamedWindowExpr::NamedWindow(_) => Break(ADVICE),
-    })
+    })?;
+    // In PostgreSQL, its aggregates and series count all the same.
+    if !select.named_window.iter().all(|it| is_used(&it.0, select)) {
+        // The call that builds on it is the better reason.
+        visit_expressions(&select.projection, check_call)?;
+        return Break("a window that no result column uses. Leave it out, or spell its name alike");
+    }
+    Continue(())
 }
 
 fn is_used(window: &Ident, select: &Select) -> bool {

@@ -14,6 +14,7 @@ use datafusion_postgres::arrow_pg::datatypes::df::deserialize_parameters_with_se
 use datafusion_postgres::pgwire;
 use futures_util::Sink;
 use net_sql_wire::ErrorKind;
+use pg_interval::Interval;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::ExtendedQueryHandler;
 use pgwire::api::results::{FieldFormat, FieldInfo, Response};
@@ -134,6 +135,7 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
             *bytes = None;
             own.push((at, value));
         }
+        ensure_short_intervals(portal, at, of)?;
     }
     let types: Vec<_> = types.iter().map(Some).collect();
     let ParamValues::List(mut values) =
@@ -176,6 +178,21 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
                 spelling::ensure_plain_parameter(bytes, of)?;
             }
             Ok(None)
+        }
+    }
+}
+
+/// The library multiplies their microseconds to nanoseconds without a check.
+fn ensure_short_intervals(portal: &Portal<Prepared>, at: usize, of: &Type) -> PgWireResult<()> {
+    let intervals: Vec<Option<Interval>> = match *of {
+        Type::INTERVAL => vec![portal.parameter(at, of)?],
+        Type::INTERVAL_ARRAY => portal.parameter(at, of)?.unwrap_or_default(),
+        _ => return Ok(()),
+    };
+    match intervals.iter().flatten().all(|it| it.microseconds.checked_mul(1000).is_some()) {
+        true => Ok(()),
+        false => {
+            refuse("an interval with more than 292 years in hours. Write days").map_err(failed)
         }
     }
 }

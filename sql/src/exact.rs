@@ -28,6 +28,7 @@ mod signs;
 mod sums;
 mod texts;
 mod times;
+pub(crate) mod volatile;
 mod windows;
 mod zones;
 

@@ -4,9 +4,11 @@ mod arrays;
 mod casts;
 mod intervals;
 mod joins;
+mod names;
 mod operators;
 mod orders;
 mod rows;
+mod scopes;
 mod sets;
 mod windows;
 mod zones;
@@ -15,7 +17,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
+    BinaryOperator, Expr, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
     TableAlias, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
@@ -24,22 +26,38 @@ use datafusion::sql::sqlparser::parser::Parser;
 pub(crate) use self::casts::{cast, repeat_cast};
 pub(crate) use self::zones::AtTimeZone;
 use crate::error::refuse;
+use crate::exact::volatile;
 
 /// Levels of `+`, `-` and `*`. Each becomes a call, which takes much of the stack.
 const MAX_ARITHMETIC_DEPTH: usize = 200;
 
 pub(crate) fn adapt(statement: &mut Statement) -> Result<()> {
-    statement.visit(&mut Adapter { depth: 0 }).break_value().map_or(Ok(()), refuse)
+    let random_calls = volatile::count_calls(statement);
+    statement.visit(&mut Adapter::default()).break_value().map_or(Ok(()), refuse)?;
+    // Some translations repeat an operand.
+    match random_calls == 0 || random_calls == volatile::count_calls(statement) {
+        true => Ok(()),
+        false => refuse(volatile::COPIED),
+    }
 }
 
+#[derive(Default)]
 struct Adapter {
     /// The arithmetic operators around the current expression.
     depth: usize,
+    /// The expressions and `LATERAL` subqueries around the current query. They give it an outer row.
+    outer: usize,
+    /// The subqueries in `FROM` that got a name.
+    named: usize,
 }
 
 fn is_arithmetic(expression: &Expr) -> bool {
     use BinaryOperator::{Minus, Multiply, Plus};
     matches!(expression, Expr::BinaryOp { op: Plus | Minus | Multiply, .. })
+}
+
+fn is_lateral(table: &TableFactor) -> bool {
+    matches!(table, TableFactor::Derived { lateral: true, .. })
 }
 
 impl VisitorMut for Adapter {
@@ -57,10 +75,15 @@ impl VisitorMut for Adapter {
         orders::bare_positions(query);
         orders::number_sort_keys(query);
         adapt_body(&mut query.body)?;
+        names::check(query)?;
+        if self.outer > 0 {
+            scopes::check_inner(query)?;
+        }
         orders::select_hidden_keys(query)
     }
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        scopes::name_operands(&mut query.body);
         let recursive = query.with.iter_mut().filter(|with| with.recursive);
         for table in recursive.flat_map(|with| &mut with.cte_tables) {
             if let SetExpr::SetOperation { left, right, .. } = &mut *table.query.body {
@@ -72,6 +95,7 @@ impl VisitorMut for Adapter {
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
+        self.outer += usize::from(is_lateral(table));
         match table {
             TableFactor::Table { sample: Some(_), .. }
             | TableFactor::Derived { sample: Some(_), .. } => {
@@ -81,6 +105,11 @@ impl VisitorMut for Adapter {
             | TableFactor::Derived { alias: Some(alias), .. }
             | TableFactor::Function { alias: Some(alias), .. }
             | TableFactor::UNNEST { alias: Some(alias), .. } => check_columns(alias),
+            TableFactor::Derived { alias, .. } => {
+                self.named += 1;
+                *alias = Some(scopes::table_alias(self.named));
+                Continue(())
+            }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 alias.iter().try_for_each(check_columns)?;
                 joins::check(table_with_joins)
@@ -89,7 +118,13 @@ impl VisitorMut for Adapter {
         }
     }
 
+    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
+        self.outer -= usize::from(is_lateral(table));
+        Continue(())
+    }
+
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        self.outer += 1;
         self.depth += usize::from(is_arithmetic(expression));
         if self.depth > MAX_ARITHMETIC_DEPTH {
             return Break(
@@ -108,6 +143,7 @@ impl VisitorMut for Adapter {
     }
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+        self.outer -= 1;
         self.depth -= usize::from(is_arithmetic(expression));
         match expression {
             Expr::SimilarTo { .. } => {
@@ -227,8 +263,8 @@ fn adapt_body(body: &mut SetExpr) -> ControlFlow<&'static str> {
             select.projection.iter().try_for_each(check_alias)?;
             sets::check(select)?;
             windows::check_definitions(select)?;
+            names::assign(&mut select.projection);
             orders::name_positions(select)?;
-            name_calls(&mut select.projection);
         }
         SetExpr::Values(values) => {
             values.rows.iter_mut().flat_map(|row| &mut row.content).for_each(repeat_cast);
@@ -255,20 +291,5 @@ fn check_alias(item: &SelectItem) -> ControlFlow<&'static str> {
             "a text after a result column. Join texts with ||, and put names in double quotes",
         ),
         _ => Continue(()),
-    }
-}
-
-/// Names the column of `count(*)` by its function, unless another column may have that name.
-fn name_calls(items: &mut [SelectItem]) {
-    let texts: Vec<_> = items.iter().map(|item| item.to_string().to_ascii_lowercase()).collect();
-    for item in items {
-        let SelectItem::UnnamedExpr(expr @ Expr::Function(call)) = &*item else { continue };
-        let name = call.name.to_string().to_ascii_lowercase();
-        if texts.iter().filter(|text| text.contains(&name) || text.ends_with('*')).count() == 1 {
-            *item = SelectItem::ExprWithAlias {
-                expr: expr.clone(),
-                alias: Ident::with_quote('"', name),
-            };
-        }
     }
 }

@@ -101,7 +101,11 @@ impl Session {
         rules.insert(1, Arc::new(KeepSorts));
         let mut analyzer = state.analyzer().clone();
         analyzer.rules = exact::around(&analyzer.rules);
+        let mut optimizer = state.optimizer().clone();
+        // Below `DISTINCT`, it drops repeated rows even if each would get a random value of its own.
+        optimizer.rules.retain(|rule| rule.name() != "eliminate_join");
         let mut builder = SessionStateBuilder::new_from_existing(state);
+        *builder.optimizer() = Some(optimizer);
         *builder.analyzer() = Some(analyzer);
         let state = builder.with_physical_optimizer_rules(rules).build();
         Ok(Self { link: link.clone(), settings, state: state.into(), task })
@@ -140,6 +144,7 @@ impl Session {
         let state = self.state.lock().await;
         arguments::add_zones(&mut statement, &state);
         arguments::check(&statement, &state)?;
+        let random_calls = exact::volatile::count_calls(&statement);
         let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
         let reads = SQLOptions::new()
             .with_allow_ddl(false)
@@ -148,7 +153,8 @@ impl Session {
         match reads.verify_plan(&plan) {
             Ok(()) => subqueries::check(&plan)
                 .and_then(|()| sorts::check(&plan))
-                .and_then(|()| for_clients(exact::type_parameters(plan)?, &state)),
+                .and_then(|()| exact::volatile::compute_once(plan, random_calls))
+                .and_then(|plan| for_clients(exact::type_parameters(plan)?, &state)),
             Err(_) => refuse(),
         }
     }

@@ -225,7 +225,7 @@ class Numbers(Case):
         self.assert_refused("as an array", [("'a' = ANY('{a,b}'::text[])",), ("cardinality(cast('{}' AS varchar[]))",)])
 
     def test_a_parameter_is_read_by_its_type_and_never_by_a_guess(self):
-        unknown, text, texts, char, oid, time_of_day = 705, 25, 1009, 18, 26, 1083
+        unknown, text, texts, char, oid, time_of_day, interval, intervals = 705, 25, 1009, 18, 26, 1083, 1186, 1187
         with self.it.connect() as own:
             run = own.pgconn.exec_params
             self.assertEqual(run(b"SELECT $1", [b'{"a": 1}'], [unknown]).get_value(0, 0), b'{"a": 1}')
@@ -239,6 +239,12 @@ class Numbers(Case):
             self.assertEqual(own.execute(below, [str(2**31 - 1)]).fetchall(), [(True,)])
             self.assertRaisesRegex(psycopg.Error, "an oid", own.execute, below, [str(2**31)])
             self.assertIn(b"292 years", run(b"SELECT $1::interval", [struct.pack(">qii", -2**62, 0, 0)], [unknown], [1]).error_message)
+            for size in [0, 15, 17]:
+                self.assertIn(b"16 bytes", run(b"SELECT $1", [bytes(size)], [interval], [1]).error_message)
+                after_null = struct.pack(">7i", 1, 1, interval, 2, 1, -1, size) + bytes(size)
+                self.assertIn(b"16 bytes", run(b"SELECT ($1)[1]", [after_null], [intervals], [1]).error_message)
+            for words in [(1, 0, text, 2**31 - 1, 1), (1, 0, text, 1, 1, -2), (1, 0, interval, 0, 1), (1, 0, text, 0, 1, 0), (0, 0)]:
+                self.assertIn(b"no valid", run(b"SELECT ($1)[1]", [struct.pack(f">{len(words)}i", *words)], [texts], [1]).error_message)
         self.assert_refused("292 years", [("%s::interval", "3000000 hours"), ("(%s::interval[])[1]", '{"1 day",3000000:00:00}')])
 
     def test_a_text_that_would_be_misread_as_a_time_is_refused(self):

@@ -1,6 +1,6 @@
 """Sorts and subqueries give the rows of PostgreSQL, or the query fails."""
 
-from harness import Case
+from harness import Case, postgres
 
 OUTER = "(VALUES (1), (2), (3)) o(x)"
 INNER = "(VALUES (1, 5), (2, 5), (2, 6), (4, 7)) i(b, e)"
@@ -18,6 +18,9 @@ class Plans(Case):
 
     def test_distinct_rows_sort_by_their_expression(self):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
+
+    def test_groups_sort_by_a_formula_of_their_key(self):
+        self.assert_as_postgresql([(f"b + 1, count(*) FROM {INNER} GROUP BY b ORDER BY 1",)])
 
     def test_the_imitation_of_the_catalogue_never_sees_data(self):
         count = "(SELECT count(*) FROM kv b WHERE b.key = a.key) AS n"
@@ -79,6 +82,69 @@ class Plans(Case):
         rows = f"(SELECT *, to_timestamp(b * 86400 + e) AS t FROM {INNER}) j"
         queries = [f"x, (SELECT count(*) FROM {rows} WHERE #) FROM {OUTER}", f"* FROM {OUTER}, LATERAL (SELECT sum(e) FROM {rows} WHERE #) s"]
         self.assert_as_postgresql([(f"{query.replace('#', key)} ORDER BY x",) for query in queries for key in keys])
+
+    def test_a_result_column_never_hides_one_of_the_outer_row(self):
+        queries = [f"b AS x FROM {INNER} GROUP BY b HAVING b = x", "1 AS x HAVING sum(x) > 4", f"1 AS X FROM {INNER} GROUP BY b * x"]
+        queries += [f"1 AS x FROM {INNER} GROUP BY ROLLUP (b * x)", f"DISTINCT ON (b * x) 1 AS x FROM {INNER}", f"1 UNION SELECT {queries[0]}"]
+        places = [f"x FROM {OUTER} WHERE EXISTS (SELECT #)", f"* FROM {OUTER}, LATERAL (SELECT #) s"]
+        self.assert_refused("name of a result column", [(place.replace("#", it),) for place in places for it in queries])
+        queries = [f"b / 2 AS x FROM {INNER} GROUP BY x", f"b::int FROM {INNER} GROUP BY b::int", f"max(b) AS b FROM {INNER} HAVING max(i.b) > 1"]
+        self.assert_as_postgresql([(f"x FROM {OUTER} WHERE x IN (SELECT {it}) ORDER BY x",) for it in queries])
+
+    def test_a_subquery_reads_each_of_its_with_queries(self):
+        self.assert_refused("does not read", [(f"(WITH generate_series AS (SELECT max(x)) SELECT 1 {it}) FROM {OUTER}",) for it in ["", "FROM generate_series(1, 1)"]])
+        self.assert_as_postgresql([("(WITH c AS (SELECT 1 AS a), d AS (SELECT a FROM C) SELECT a FROM d)",)])
+
+    def test_a_computed_column_has_the_name_that_postgresql_gives_it(self):
+        values = ["e::text", "(e)::int::text", "CASE WHEN b > 1 THEN -e ELSE e END", "(e + 1)::int", "(SELECT 1 AS one)", "floor(e)"]
+        values += ["position('a' IN 'b')", "trim(LEADING 'a' FROM 'ab')", "date '2020-01-01'", "(ARRAY[e])[1]", "abs(e), abs(b) + 1 AS a"]
+        with postgres() as peer, self.it.connect() as own:
+            for value in values:
+                with self.subTest(value):
+                    self.assertEqual(*(it.execute(f"SELECT {value} FROM {INNER}").description[0].name for it in (own, peer)))
+        self.assert_as_postgresql([
+            (f"CASE WHEN b > 1 THEN -e ELSE e END FROM {INNER} ORDER BY e",), ("DISTINCT ON (e) e::int FROM (VALUES (1.2), (1.4)) v(e)",),
+            *((f"x FROM {OUTER} WHERE EXISTS (SELECT 1 FROM (SELECT {it} FROM (VALUES (2)) v(x)) s WHERE x = 2) ORDER BY x",) for it in ["x::int", "+x"]),
+        ])
+
+    def test_a_column_that_cannot_get_its_name_is_no_key(self):
+        queries = [f"(SELECT e::text, e::text FROM {INNER} ORDER BY e LIMIT 1)", f"SELECT DISTINCT ON (e) e::text, e::text FROM {INNER}"]
+        self.assert_refused("several result columns", [(f"'a', 'b' UNION ALL {it}",) for it in queries])
+        self.assert_refused("without a name", [(f"(SELECT * FROM (VALUES (4)) v(b))::int FROM {INNER} ORDER BY b",)])
+
+    def test_a_random_value_is_never_computed_twice(self):
+        dice = "floor(random() * 6) AS r FROM generate_series(1, 500) s(n)"
+        queries = [f"DISTINCT ON (r) {dice}", f"DISTINCT ON (n) {dice} ORDER BY n, r", f"{dice} GROUP BY 1", f"{dice} GROUP BY ROLLUP (1)"]
+        uses = ["SELECT 1 FROM c a, c b", "SELECT 1 FROM c WHERE r IN (SELECT r FROM c)"]
+        queries += [f"* FROM (WITH c AS (SELECT {dice}) {it}) s" for it in uses]
+        queries += [f"* FROM (WITH RECURSIVE c AS (SELECT {dice}), t(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM t, c WHERE n < 2) SELECT n FROM t) s"]
+        queries += ["sum(random()) = sum(random())", "(random(), 1) >= (0.5, 0)", "generate_series(1, 3) AS n, random()"]
+        queries += [f"1 FROM {OUTER} JOIN {INNER} ON random() < 0.5"]
+        self.assert_refused("or uuid", [(it,) for it in queries])
+        rows, half = "generate_series(1, 4000) s(n)", "random() < 0.5"
+        self.assert_as_postgresql([
+            (f"min(c) FROM (SELECT count(*) AS c FROM {rows} GROUP BY n %% 100) s WHERE {half}",),
+            (f"count(DISTINCT n) FROM {rows} JOIN generate_series(1, 100) t(m) ON n %% 2 = m %% 2 WHERE {half}",),
+            ("(SELECT random()) = (SELECT random())",),
+            (f"count(*) FROM {rows} WHERE CASE WHEN {half} THEN n > 0 ELSE n > -1 END",),
+            (f"bool_and(b) FROM (SELECT CASE WHEN r THEN n > 0 ELSE n > -1 END AS b FROM (SELECT n, {half} AS r FROM {rows}) s) t",),
+        ])
+        self.assert_as_postgresql([
+            (f"DISTINCT ON (r) r FROM (SELECT {dice}) s ORDER BY r",), (f"DISTINCT ON (b) b FROM {INNER} ORDER BY b, random()",),
+            (f"* FROM (WITH c AS (SELECT {dice}) SELECT r FROM c GROUP BY r) s WHERE r < 3 ORDER BY r",),
+        ])
+
+    def test_a_key_of_a_sort_may_repeat(self):
+        orders = ["b, b DESC, e", "b, e DESC, i.e", "k, b, e", "b, -e, -e", "b, e::bigint, e, e + 0"]
+        self.assert_as_postgresql([(f"DISTINCT ON (b) b AS k, e FROM {INNER} ORDER BY {it}",) for it in orders])
+        self.assert_as_postgresql([(f"DISTINCT ON (b / 2, b / 2) e FROM {INNER} ORDER BY b / 2, b / 2, e",)])
+        self.assertEqual(self.it.sql(f"SELECT first_value(e ORDER BY e DESC, e) FROM {INNER} WHERE b = 2 GROUP BY b"), [(6,)])
+
+    def test_a_query_after_union_keeps_the_names_of_its_own_columns(self):
+        self.assert_as_postgresql([(f"* FROM (SELECT 0 AS e, 0 AS b UNION ALL (SELECT -e, b FROM {INNER} ORDER BY e DESC LIMIT 1)) s ORDER BY e",)])
+
+    def test_a_subquery_in_from_needs_no_name(self):
+        self.assertEqual(self.it.sql("SELECT -x AS x FROM (SELECT 2 AS x) GROUP BY x HAVING x > 1"), [(-2,)])
 
     def test_an_aggregate_of_the_outer_row_is_refused(self):
         calls = ["sum(x)", "count(*) FILTER (WHERE x > 1)", "array_agg(1 ORDER BY x)", "sum((SELECT x))", "sum((SELECT (SELECT x)))"]

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
+use datafusion::logical_expr::{Distinct, Expr, Filter, LogicalPlan, Projection, SortExpr, ident};
 
 use super::functions::Check;
 use super::{Rewritten, has};
@@ -28,6 +27,13 @@ fn of_sorts(mut node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let mut keys = Keys::default();
     if let LogicalPlan::Sort(step) = &mut node {
         step.expr.iter_mut().for_each(|key| keys.take(&mut key.expr));
+    } else if let LogicalPlan::Distinct(Distinct::On(step)) = &mut node
+        && let Some(order) = &mut step.sort_expr
+    {
+        keys.take_once(order);
+        // The order begins with these keys.
+        step.on_expr.iter_mut().for_each(|key| keys.reuse(key));
+        drop_repeats(&mut step.on_expr, |key| key);
     } else if matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_))
         && has(&node, |it, _| Ok(sorts(it)))?
     {
@@ -61,6 +67,41 @@ fn of_correlation(mut node: LogicalPlan) -> Rewritten<LogicalPlan> {
     keys.compute_for(node)
 }
 
+/// Adds columns to the input of a step, filters that by a condition, and hides the columns from the step's parent.
+pub(super) fn add_to_input(
+    node: LogicalPlan,
+    added: &[Expr],
+    condition: Option<&Expr>,
+) -> Rewritten<LogicalPlan> {
+    if added.is_empty() {
+        return Ok(Transformed::no(node));
+    }
+    let project =
+        |values, input| Projection::try_new(values, Arc::new(input)).map(LogicalPlan::Projection);
+    let columns = node.schema().iter().map(Expr::from).collect();
+    let node = node.map_children(|input| {
+        let input = project(
+            input.schema().iter().map(Expr::from).chain(added.iter().cloned()).collect(),
+            input,
+        )?;
+        Ok(Transformed::yes(match condition {
+            Some(condition) => {
+                LogicalPlan::Filter(Filter::try_new(condition.clone(), input.into())?)
+            }
+            None => input,
+        }))
+    })?;
+    project(columns, node.data.recompute_schema()?).map(Transformed::yes)
+}
+
+fn drop_repeats<T>(keys: &mut Vec<T>, value: fn(&T) -> &Expr) {
+    for key in std::mem::take(keys) {
+        if keys.iter().all(|earlier| value(earlier) != value(&key)) {
+            keys.push(key);
+        }
+    }
+}
+
 /// The keys that have been replaced by columns.
 #[derive(Default)]
 struct Keys(Vec<Expr>);
@@ -77,33 +118,27 @@ impl Keys {
         self.reuse(key);
     }
 
+    /// `first_value`, which also runs `DISTINCT ON`, panics for a repeated key. That key cannot change the order.
+    fn take_once(&mut self, order: &mut Vec<SortExpr>) {
+        drop_repeats(order, |key| &key.expr);
+        order.iter_mut().for_each(|key| self.take(&mut key.expr));
+    }
+
     fn reuse(&self, value: &mut Expr) {
         if let Some(at) = self.0.iter().position(|key| key == value) {
             *value = ident(self.name(at));
         }
     }
 
-    /// Adds the keys to the input of a step, and hides them from its parent.
     fn compute_for(&self, node: LogicalPlan) -> Rewritten<LogicalPlan> {
-        if self.0.is_empty() {
-            return Ok(Transformed::no(node));
-        }
-        let project = |values, input| -> Result<_> {
-            let step = Projection::try_new(values, Arc::new(input))?;
-            Ok(Transformed::yes(LogicalPlan::Projection(step)))
-        };
-        let columns = node.schema().iter().map(Expr::from).collect();
-        let node = node.map_children(|input| {
-            let keys = self.0.iter().enumerate().map(|(at, key)| key.clone().alias(self.name(at)));
-            project(input.schema().iter().map(Expr::from).chain(keys).collect(), input)
-        })?;
-        project(columns, node.data.recompute_schema()?)
+        let keys = self.0.iter().enumerate().map(|(at, key)| key.clone().alias(self.name(at)));
+        add_to_input(node, &keys.collect::<Vec<_>>(), None)
     }
 
     fn of_call(&mut self, mut call: Expr) -> Expr {
         match &mut call {
             Expr::AggregateFunction(call) => {
-                call.params.order_by.iter_mut().for_each(|key| self.take(&mut key.expr));
+                self.take_once(&mut call.params.order_by);
                 // With `DISTINCT`, the argument must be the key.
                 call.params.args.iter_mut().for_each(|value| self.reuse(value));
             }

@@ -38,7 +38,7 @@ pub(super) fn flatten(query: &mut Query) -> ControlFlow<&'static str> {
 }
 
 /// The result columns with known positions. A wildcard ends them.
-fn columns(items: &[SelectItem]) -> impl Iterator<Item = &Expr> {
+pub(super) fn columns(items: &[SelectItem]) -> impl Iterator<Item = &Expr> {
     items.iter().map_while(|item| match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
         _ => None,
@@ -199,12 +199,12 @@ fn enclose(query: &mut Query, outer: &str) -> Option<()> {
     Some(())
 }
 
-fn folded(name: &Ident) -> String {
+pub(super) fn folded(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_lowercase() }
 }
 
 /// The name of a column, without its table.
-fn column(value: &Expr) -> Option<String> {
+pub(super) fn column(value: &Expr) -> Option<String> {
     match value {
         Expr::Identifier(name) => Some(folded(name)),
         Expr::CompoundIdentifier(path) => path.last().map(folded),
@@ -212,8 +212,17 @@ fn column(value: &Expr) -> Option<String> {
     }
 }
 
+/// The name of a key that may mean a result column.
+pub(super) fn bare_name(key: &Expr) -> Option<String> {
+    match key {
+        Expr::Identifier(name) => Some(folded(name)),
+        Expr::Nested(inner) => bare_name(inner),
+        _ => None,
+    }
+}
+
 /// The alias of a result column.
-fn new_name(item: &SelectItem) -> Option<String> {
+pub(super) fn new_name(item: &SelectItem) -> Option<String> {
     let SelectItem::ExprWithAlias { alias, .. } = item else { return None };
     Some(folded(alias))
 }
@@ -224,9 +233,5 @@ fn reads_any(key: &Expr, names: &[String]) -> bool {
         true => Break(()),
         false => Continue(()),
     };
-    match key {
-        Expr::Identifier(_) => false,
-        Expr::Nested(inner) => reads_any(inner, names),
-        other => visit_expressions(other, search).is_break(),
-    }
+    bare_name(key).is_none() && visit_expressions(key, search).is_break()
 }

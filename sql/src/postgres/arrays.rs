@@ -1,28 +1,72 @@
 //! Arrays as parameters ("Array Input and Output Syntax" in PostgreSQL's manual). The library takes
 //! `""` and `"null"` for `NULL`, and keeps the spaces around an element.
 
+use bytes::Buf;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion_postgres::pgwire::api::Type;
 use datafusion_postgres::pgwire::api::results::FieldFormat;
+use net_sql_wire::ErrorKind;
+use postgres_types::Kind;
 
-use crate::error::refuse;
+use crate::error::{fail, refuse};
 use crate::spelling::ensure_plain_parameter;
 
 /// Refuses an array that the library would misread.
 pub(super) fn check(bytes: &[u8], of: &Type, format: FieldFormat) -> Result<()> {
-    // In binary, the first position follows the dimensions, the flags, the type and the length.
-    match (format, bytes.get(16..20)) {
-        (FieldFormat::Text, _) => {
-            let element = if *of == Type::INTERVAL_ARRAY { Type::INTERVAL } else { Type::TEXT };
-            texts(bytes)?
-                .iter()
-                .flatten()
-                .try_for_each(|it| ensure_plain_parameter(it.as_bytes(), &element))
+    if format == FieldFormat::Binary {
+        return check_binary(bytes, of);
+    }
+    let element = if *of == Type::INTERVAL_ARRAY { Type::INTERVAL } else { Type::TEXT };
+    texts(bytes)?
+        .iter()
+        .flatten()
+        .try_for_each(|it| ensure_plain_parameter(it.as_bytes(), &element))
+}
+
+/// The library reserves memory for as many elements as the header claims, and ignores their type.
+fn check_binary(mut rest: &[u8], of: &Type) -> Result<()> {
+    let rest = &mut rest;
+    let invalid = || fail(ErrorKind::Invalid, format!("a binary parameter is no valid {of}"));
+    let (Ok(dimensions), Ok(_flags), Ok(element)) =
+        (rest.try_get_i32(), rest.try_get_i32(), rest.try_get_u32())
+    else {
+        return invalid();
+    };
+    if !matches!(of.kind(), Kind::Array(wanted) if wanted.oid() == element) {
+        return invalid();
+    }
+    let count = match (dimensions, rest.try_get_u32(), rest.try_get_i32()) {
+        (0, Err(_), _) => 0,
+        (1, Ok(count), Ok(1)) => count,
+        (1, Ok(_), Ok(_)) => return refuse("an array whose first position is not 1"),
+        (2.., ..) => return refuse("an array of several dimensions"),
+        _ => return invalid(),
+    };
+    for _ in 0..count {
+        let value = match rest.try_get_i32() {
+            // NULL.
+            Ok(-1) => continue,
+            Ok(length) => usize::try_from(length).ok().and_then(|it| rest.split_off(..it)),
+            Err(_) => None,
+        };
+        match value {
+            Some(value) if *of == Type::INTERVAL_ARRAY => check_interval(value)?,
+            Some(_) => {}
+            None => return invalid(),
         }
-        (FieldFormat::Binary, None | Some([0, 0, 0, 1])) => Ok(()),
-        (FieldFormat::Binary, Some(_)) => refuse("an array whose first position is not 1"),
+    }
+    if rest.is_empty() { Ok(()) } else { invalid() }
+}
+
+/// The library would panic for fewer bytes, and ignore more.
+pub(super) fn check_interval(binary: &[u8]) -> Result<()> {
+    match binary.len() {
+        16 => Ok(()),
+        other => {
+            fail(ErrorKind::Invalid, format!("an interval in binary has 16 bytes, not {other}"))
+        }
     }
 }
 

@@ -166,6 +166,9 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         {
             refuse("a time of day from 24:00:00 on")
         }
+        (&Type::INTERVAL, Some(bytes)) if format == FieldFormat::Binary => {
+            arrays::check_interval(bytes).map(|()| None)
+        }
         (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) if format == FieldFormat::Text => {
             arrays::read(text).map(Some)
         }

@@ -74,8 +74,8 @@ impl VisitorMut for Adapter {
         orders::flatten(query)?;
         orders::bare_positions(query);
         orders::number_sort_keys(query);
-        adapt_body(&mut query.body)?;
         names::check(query)?;
+        adapt_body(&mut query.body)?;
         if self.outer > 0 {
             scopes::check_inner(query)?;
         }

@@ -20,7 +20,8 @@ class Plans(Case):
         self.assert_as_postgresql([("DISTINCT (n / 3)::int FROM generate_series(1, 9) s(n) ORDER BY (n / 3)::int DESC",)])
 
     def test_groups_sort_by_a_formula_of_their_key(self):
-        self.assert_as_postgresql([(f"b + 1, count(*) FROM {INNER} GROUP BY b ORDER BY 1",)])
+        columns = ["b + 1, count(*)", "b IN (1, 2), count(*)", "'a', count(*)", "abs(b), abs(b - 9)"]
+        self.assert_as_postgresql([(f"{it} FROM {INNER} GROUP BY b ORDER BY 1, 2",) for it in columns])
 
     def test_the_imitation_of_the_catalogue_never_sees_data(self):
         count = "(SELECT count(*) FROM kv b WHERE b.key = a.key) AS n"
@@ -120,12 +121,15 @@ class Plans(Case):
         queries += [f"* FROM (WITH RECURSIVE c AS (SELECT {dice}), t(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM t, c WHERE n < 2) SELECT n FROM t) s"]
         queries += ["sum(random()) = sum(random())", "(random(), 1) >= (0.5, 0)", "generate_series(1, 3) AS n, random()"]
         queries += [f"1 FROM {OUTER} JOIN {INNER} ON random() < 0.5"]
+        queries += [f"row_number() OVER (ORDER BY {it}), rank() OVER (ORDER BY {it})" for it in ["random()", "(SELECT random())"]]
         self.assert_refused("or uuid", [(it,) for it in queries])
         rows, half = "generate_series(1, 4000) s(n)", "random() < 0.5"
         self.assert_as_postgresql([
             (f"min(c) FROM (SELECT count(*) AS c FROM {rows} GROUP BY n %% 100) s WHERE {half}",),
             (f"count(DISTINCT n) FROM {rows} JOIN generate_series(1, 100) t(m) ON n %% 2 = m %% 2 WHERE {half}",),
             ("(SELECT random()) = (SELECT random())",),
+            (f"array_agg(n ORDER BY random()) = array_agg(n + 0 ORDER BY random()) FROM {rows}",),
+            (f"b < 0.01 FROM (SELECT random() AS a, random() AS b FROM {rows} ORDER BY b LIMIT 5) s",),
             (f"count(*) FROM {rows} WHERE CASE WHEN {half} THEN n > 0 ELSE n > -1 END",),
             (f"bool_and(b) FROM (SELECT CASE WHEN r THEN n > 0 ELSE n > -1 END AS b FROM (SELECT n, {half} AS r FROM {rows}) s) t",),
         ])
@@ -133,6 +137,12 @@ class Plans(Case):
             (f"DISTINCT ON (r) r FROM (SELECT {dice}) s ORDER BY r",), (f"DISTINCT ON (b) b FROM {INNER} ORDER BY b, random()",),
             (f"* FROM (WITH c AS (SELECT {dice}) SELECT r FROM c GROUP BY r) s WHERE r < 3 ORDER BY r",),
         ])
+
+    def test_a_parameter_that_decides_the_type_of_several_rows_needs_a_cast(self):
+        rounds = "* FROM (WITH RECURSIVE r(a, n) AS (SELECT #, 1 UNION ALL SELECT a, n + 1 FROM r WHERE n < 2) SELECT * FROM r) s"
+        self.assert_refused("without a type", [(rounds.replace("#", it), "x") for it in ["%s", "ARRAY[%s]"]])
+        self.assert_refused("Cast its parameters", [("%s UNION ALL SELECT 9", it) for it in ["10", None]])
+        self.assert_as_postgresql([(rounds.replace("#", "%s::text"), "x"), ("%s::int UNION ALL SELECT 9", "10"), ("%s UNION ALL SELECT 'b'", "a")])
 
     def test_a_key_of_a_sort_may_repeat(self):
         orders = ["b, b DESC, e", "b, e DESC, i.e", "k, b, e", "b, -e, -e", "b, e::bigint, e, e + 0"]

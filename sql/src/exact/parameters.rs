@@ -4,16 +4,21 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::datatype::FieldExt;
-use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 
-use super::{Rewritten, branches, rewrite};
+use super::{Rewritten, branches, holds, rewrite};
+use crate::error::refuse;
 
 /// The plan with the types that its parameters have once our rules have run.
 pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !plan.get_parameter_types().is_ok_and(|all| all.values().flatten().any(may_change)) {
+    let inferred = plan.get_parameter_types().unwrap_or_default();
+    if inferred.values().any(|of| of.as_ref().is_none_or(DataType::is_null)) {
+        plan.apply_with_subqueries(ensure_typed_recursion)?;
+    }
+    if !inferred.values().flatten().any(may_change) {
         return Ok(plan);
     }
     let prepared = plan.clone().transform_up_with_subqueries(branches::loosen).data();
@@ -29,6 +34,18 @@ pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
         Ok(Transformed::new_transformed(value, has_changed))
     };
     plan.transform_up_with_subqueries(|node| rewrite(node, update)).data()
+}
+
+/// The later rounds are planned for the types of the first rows, and a value would change those.
+fn ensure_typed_recursion(step: &LogicalPlan) -> Result<TreeNodeRecursion> {
+    let lacks_type =
+        || step.schema().fields().iter().any(|it| holds(it.data_type(), DataType::is_null));
+    match matches!(step, LogicalPlan::RecursiveQuery(_)) && lacks_type() {
+        true => refuse(
+            "a parameter or NULL without a type in the first rows of WITH RECURSIVE. Cast it",
+        ),
+        false => Ok(TreeNodeRecursion::Continue),
+    }
 }
 
 /// Gives a parameter the type that its other operand has by now.

@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 
+use datafusion::common::tree_node::TreeNodeRecursion::{Continue, Stop};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -61,7 +62,8 @@ fn extract(step: LogicalPlan, found: &mut usize) -> Rewritten<LogicalPlan> {
         }
         *found += 1;
         let name = format!("random value {found}");
-        calls.push(call.alias(&name));
+        // Without the number, a sort would take two such columns for equal.
+        calls.push(Check::Opaque.of([call, lit(*found as u64)]).alias(&name));
         // No rule moves this condition below the call, so no rule merges the steps around it.
         fences.push(Check::Opaque.of([lit(true), ident(&name)]));
         Ok(Transformed::yes(ident(name)))
@@ -90,6 +92,11 @@ fn is_misplaced(step: &LogicalPlan) -> Result<bool> {
         RecursiveQuery(it) => has_step(&it.recursive_term, |step| {
             Ok(matches!(step, SubqueryAlias(_)) && has_step(step, varies)?)
         }),
+        // The calls of one step must keep equal keys.
+        Window(it) if it.window_expr.len() > 1 => {
+            Ok(varies(step)?
+                || step.apply_subqueries(|it| has_step(it, varies).map(stop_if))? == Stop)
+        }
         Projection(_) | Filter(_) | Sort(_) | Window(_) => Ok(false),
         other => varies(other),
     }
@@ -100,6 +107,9 @@ fn varies(step: &LogicalPlan) -> Result<bool> {
 }
 
 fn has_step(plan: &LogicalPlan, test: fn(&LogicalPlan) -> Result<bool>) -> Result<bool> {
-    use TreeNodeRecursion::{Continue, Stop};
-    Ok(plan.apply_with_subqueries(|step| Ok(if test(step)? { Stop } else { Continue }))? == Stop)
+    Ok(plan.apply_with_subqueries(|step| test(step).map(stop_if))? == Stop)
+}
+
+fn stop_if(is_found: bool) -> TreeNodeRecursion {
+    if is_found { Stop } else { Continue }
 }

@@ -12,13 +12,18 @@ use super::orders::{bare_name, column, folded};
 /// Stands for the name that `(SELECT * ..)` takes from a table. SQL has no empty names.
 const UNKNOWN: &str = "";
 
-/// Names the column of `count(*)` or `key::text`. A name that occurs twice is left out: DataFusion would fail.
+/// Names the column of `count(*)` or `key::text`. In place of `?column?` or a shared name, it gives the formula.
+/// DataFusion's own names may equal a column's, and it does not always find them for `ORDER BY 1`.
 pub(super) fn assign(items: &mut [SelectItem]) {
     let names: Vec<_> = items.iter().map(of_item).collect();
-    for (item, name) in items.iter_mut().zip(&names) {
+    let choose = |(item, name): (&SelectItem, &Option<String>)| {
+        let formula = unnamed(item)?;
+        Some(name.clone().filter(|it| is_single(it, &names)).unwrap_or_else(|| formula.to_string()))
+    };
+    let chosen: Vec<_> = items.iter().zip(&names).map(choose).collect();
+    for (item, name) in items.iter_mut().zip(&chosen) {
         if let (Some(expr), Some(name)) = (unnamed(item), name)
-            && name != UNKNOWN
-            && names.iter().flatten().filter(|it| *it == name).count() == 1
+            && is_single(name, &chosen)
         {
             let alias = Ident::with_quote('"', name);
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
@@ -26,7 +31,11 @@ pub(super) fn assign(items: &mut [SelectItem]) {
     }
 }
 
-/// Refuses a column that [`assign`] left without its name, if the name may matter.
+fn is_single(name: &str, among: &[Option<String>]) -> bool {
+    among.iter().flatten().filter(|it| *it == name).count() == 1
+}
+
+/// Refuses a column that [`assign`] cannot give its name, if the name may matter.
 pub(super) fn check(query: &Query) -> ControlFlow<&'static str> {
     let keys = match &query.order_by {
         Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) => &keys[..],
@@ -44,10 +53,11 @@ fn check_body(body: &SetExpr, mut keys: Vec<String>) -> ControlFlow<&'static str
     if let Some(Distinct::On(distinct)) = &select.distinct {
         keys.extend(distinct.iter().filter_map(bare_name));
     }
+    let names: Vec<_> = select.projection.iter().map(of_item).collect();
     select.projection.iter().filter_map(unnamed).filter_map(implied).try_for_each(|name| {
         match &*name {
             UNKNOWN => Break("(SELECT * ..) as a result column without a name. Add AS"),
-            _ if keys.contains(&name) => {
+            _ if keys.contains(&name) && !is_single(&name, &names) => {
                 Break("a key that names several result columns. Rename them with AS")
             }
             _ => Continue(()),
@@ -76,8 +86,6 @@ fn implied(value: &Expr) -> Option<String> {
         Expr::Nested(expr) | Expr::Collate { expr, .. } => implied(expr),
         Expr::Cast { data_type, .. } => Some(of_type(data_type)),
         Expr::TypedString(literal) => Some(of_type(&literal.data_type)),
-        // Instead of `?column?`. DataFusion would name `+x` by its column, and not find `x + 1` after `GROUP BY x`.
-        Expr::UnaryOp { .. } | Expr::BinaryOp { .. } => Some(value.to_string()),
         Expr::Interval(_) => Some("interval".into()),
         Expr::Case { .. } => Some("case".into()),
         _ => None,

@@ -227,8 +227,12 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
         return Ok(Arc::new(ListArray::try_new(element.into(), offsets, values, nulls)?));
     }
     let converted = cast(array, to)?;
-    let may_round = from != to && (from.is_numeric() || from.is_temporal()) && !to.is_string();
-    if to.is_decimal() || may_round && *cast(&converted, from)? != **array {
+    let may_round = from != to && (from.is_numeric() || from.is_temporal());
+    // A column without a type was announced as text, but the value of a parameter may give it another.
+    let is_no_text = to.is_string()
+        && !from.is_string()
+        && !matches!(from, DataType::Null | DataType::Dictionary(..));
+    if is_no_text || to.is_decimal() || may_round && *cast(&converted, from)? != **array {
         let text =
             "a result does not fit the type that the query has announced. Cast its parameters";
         return fail(ErrorKind::Invalid, text);

@@ -7,6 +7,7 @@ mod arrays;
 mod commands;
 mod extended;
 mod types;
+mod uses;
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -123,6 +124,7 @@ impl Connection {
             .plan(types::declare(parsed.clone(), &declared, &[]))
             .await
             .map_err(failed)?;
+        uses::check(&plan).map_err(failed)?;
         let mut parameters = self
             .types
             .get_parameter_types(&(String::new(), Some((parsed.clone(), plan.clone()))))?;

@@ -1,5 +1,6 @@
 """Sorts and subqueries give the rows of PostgreSQL, or the query fails."""
 
+import psycopg
 from harness import Case, postgres
 
 OUTER = "(VALUES (1), (2), (3)) o(x)"
@@ -140,9 +141,25 @@ class Plans(Case):
 
     def test_a_parameter_that_decides_the_type_of_several_rows_needs_a_cast(self):
         rounds = "* FROM (WITH RECURSIVE r(a, n) AS (SELECT #, 1 UNION ALL SELECT a, n + 1 FROM r WHERE n < 2) SELECT * FROM r) s"
-        self.assert_refused("without a type", [(rounds.replace("#", it), "x") for it in ["%s", "ARRAY[%s]"]])
+        self.assert_refused("decides a type", [(rounds.replace("#", it), "x") for it in ["%s", "lower(%s)", "string_to_array(%s, ',')"]])
         self.assert_refused("Cast its parameters", [("%s UNION ALL SELECT 9", it) for it in ["10", None]])
         self.assert_as_postgresql([(rounds.replace("#", "%s::text"), "x"), ("%s::int UNION ALL SELECT 9", "10"), ("%s UNION ALL SELECT 'b'", "a")])
+
+    def test_a_parameter_has_one_type_for_all_its_uses(self):
+        with self.it.connect(cursor_factory=psycopg.RawCursor) as own:
+            for columns in ["$1::int AS a, $1 > '9'", "$1 = 9, $1", "$1::int AS a, (SELECT $1)", "coalesce($1, 0), $1 > '9'"]:
+                self.assertRaisesRegex(psycopg.Error, "several types", own.execute, f"SELECT {columns}", ["10"])
+            query = "SELECT 1 FROM (VALUES (date '2020-01-01')) v(d) WHERE d + interval '12 hours' < $1 AND d < $1"
+            for cast in ["", "::date"]:
+                self.assertRaisesRegex(psycopg.Error, "several types", own.execute, query + cast, ["2020-01-01 13:00:00"])
+            query = f"SELECT x FROM {OUTER} WHERE $1::int IS NULL OR $1 IS NULL OR x = $1"
+            self.assertEqual(own.execute(query, ["2"]).fetchall(), [(2,)])
+            self.assertEqual(own.execute("SELECT lower($1), 'Ab' LIKE $1 || '%', 'A' = $1", ["A"]).fetchall(), [("a", True, True)])
+
+    def test_a_text_never_decides_the_type_of_an_intersection(self):
+        self.assert_refused("before INTERSECT", [("'010' INTERSECT SELECT 10",), ("'a' EXCEPT SELECT 'b'::bytea",)])
+        with self.it.connect() as own:
+            self.assertEqual(own.execute("SELECT NULL EXCEPT SELECT true").description[0].type_display, "bool")
 
     def test_a_key_of_a_sort_may_repeat(self):
         orders = ["b, b DESC, e", "b, e DESC, i.e", "k, b, e", "b, -e, -e", "b, e::bigint, e, e + 0"]

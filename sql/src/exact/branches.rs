@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use datafusion::common::DFSchema;
-use datafusion::common::tree_node::Transformed;
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
@@ -35,6 +36,7 @@ pub(super) fn loosen(node: LogicalPlan) -> Rewritten<LogicalPlan> {
         LogicalPlan::RecursiveQuery(query) => query,
         other => return Ok(Transformed::no(other)),
     };
+    ensure_same_types(&query)?;
     let columns = |term: &Arc<LogicalPlan>| term.schema().iter().map(Expr::from).collect();
     let (later, input) = match &*query.recursive_term {
         LogicalPlan::Projection(step) => {
@@ -47,6 +49,22 @@ pub(super) fn loosen(node: LogicalPlan) -> Rewritten<LogicalPlan> {
     let later = convert(later, input, types)?;
     let query = RecursiveQuery::try_new(query.name, first, later, query.is_distinct)?;
     Ok(Transformed::yes(LogicalPlan::RecursiveQuery(query)))
+}
+
+/// The later rounds were planned for the types that the first rows had before parameters got their values.
+fn ensure_same_types(query: &RecursiveQuery) -> Result<()> {
+    let types =
+        |of: &Schema| of.fields().iter().map(|it| it.data_type().clone()).collect::<Vec<_>>();
+    let check = |step: &LogicalPlan| match step {
+        LogicalPlan::TableScan(scan)
+            if scan.table_name == TableReference::bare(&*query.name)
+                && types(&scan.source.schema()) != types(query.static_term.schema().as_arrow()) =>
+        {
+            refuse("a parameter that decides a type in the first rows of WITH RECURSIVE. Cast it")
+        }
+        _ => Ok(TreeNodeRecursion::Continue),
+    };
+    query.recursive_term.apply_with_subqueries(check).map(drop)
 }
 
 /// A step that gives the values these names and types.

@@ -16,6 +16,7 @@ use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 
 use super::floats::operands;
 use super::{Rewritten, reals, times};
+use crate::error::refuse;
 
 fn type_at(plan: &LogicalPlan, at: usize) -> &DataType {
     plan.schema().field(at).data_type()
@@ -96,9 +97,19 @@ pub(super) fn prepare_step(mut node: LogicalPlan) -> Result<LogicalPlan> {
                 let common = exception(&sides, at).or_else(|| {
                     type_union_coercion(type_at(&sides[0], at), type_at(&sides[1], at))
                 });
-                if let Some(common) = common.filter(|it| it.is_numeric() || it.is_temporal()) {
+                let lacks_type = type_at(&sides[0], at).is_null();
+                if let Some(common) =
+                    common.filter(|it| lacks_type || it.is_numeric() || it.is_temporal())
+                {
                     step.left = cast_column(&sides[0], at, &common)?;
                     step.right = cast_column(&sides[1], at, &common)?;
+                } else if let [left, right] = sides.each_ref().map(|it| type_at(it, at))
+                    && left.is_string()
+                    && !(right.is_string() || right.is_null())
+                {
+                    return refuse(
+                        "a text before INTERSECT or EXCEPT, and another type after it. Cast the text",
+                    );
                 }
             }
         }

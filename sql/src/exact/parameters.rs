@@ -1,33 +1,29 @@
 //! The type of a parameter that has none. The planner takes that of the other operand too early: a `CASE` still
 //! claims the type of its first branch then, and our rules for literals and `real` have not run.
 
+use std::collections::HashMap;
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::datatype::FieldExt;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 
-use super::{Rewritten, branches, holds, rewrite};
+use super::{Rewritten, branches, rewrite};
 use crate::error::refuse;
 
 /// The plan with the types that its parameters have once our rules have run.
 pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let inferred = plan.get_parameter_types().unwrap_or_default();
-    if inferred.values().any(|of| of.as_ref().is_none_or(DataType::is_null)) {
-        plan.apply_with_subqueries(ensure_typed_recursion)?;
-    }
-    if !inferred.values().flatten().any(may_change) {
+    if !inferred(&plan)?.values().any(may_change) {
         return Ok(plan);
     }
-    let prepared = plan.clone().transform_up_with_subqueries(branches::loosen).data();
-    let prepared = prepared.and_then(|it| it.transform_up_with_subqueries(super::prepare).data());
-    // Rules may fail for parameters without values.
-    let Ok(types) = prepared.and_then(|it| it.get_parameter_types()) else { return Ok(plan) };
+    let prepared = plan.clone().transform_up_with_subqueries(branches::loosen).data()?;
+    let types = inferred(&prepared.transform_up_with_subqueries(super::prepare).data()?)?;
     let update = |mut value: Expr, _: &DFSchema| {
         let of = match &value {
-            Expr::Placeholder(parameter) => types.get(&parameter.id).and_then(Option::as_ref),
+            Expr::Placeholder(parameter) => types.get(&parameter.id),
             _ => None,
         };
         let has_changed = of.is_some_and(|of| set_type(&mut value, of));
@@ -36,16 +32,23 @@ pub(crate) fn type_parameters(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(|node| rewrite(node, update)).data()
 }
 
-/// The later rounds are planned for the types of the first rows, and a value would change those.
-fn ensure_typed_recursion(step: &LogicalPlan) -> Result<TreeNodeRecursion> {
-    let lacks_type =
-        || step.schema().fields().iter().any(|it| holds(it.data_type(), DataType::is_null));
-    match matches!(step, LogicalPlan::RecursiveQuery(_)) && lacks_type() {
-        true => refuse(
-            "a parameter or NULL without a type in the first rows of WITH RECURSIVE. Cast it",
-        ),
-        false => Ok(TreeNodeRecursion::Continue),
-    }
+/// The types of parameters, by their names. DataFusion's list forgets a type when a later use has none.
+fn inferred(plan: &LogicalPlan) -> Result<HashMap<String, DataType>> {
+    let mut types = HashMap::new();
+    let mut note = |value: &Expr| {
+        if let Expr::Placeholder(Placeholder { id, field: Some(field) }) = value
+            && types
+                .insert(id.clone(), field.data_type().clone())
+                .is_some_and(|earlier| earlier != *field.data_type())
+        {
+            return refuse(&format!(
+                "the parameter {id}, which may have several types. Give each use the same cast"
+            ));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+    plan.apply_with_subqueries(|step| step.apply_expressions(|it| it.apply(&mut note)))?;
+    Ok(types)
 }
 
 /// Gives a parameter the type that its other operand has by now.

@@ -49,7 +49,7 @@ use strum::IntoEnumIterator;
 
 use crate::error::refuse;
 pub(crate) use functions::Check;
-pub(crate) use parameters::type_parameters;
+pub(crate) use parameters::{refuse_several_types, type_parameters};
 pub(crate) use texts::as_texts;
 pub(crate) use times::preferred_type;
 pub(crate) use zones::with_known_rules;

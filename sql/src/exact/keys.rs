@@ -67,7 +67,8 @@ fn of_correlation(mut node: LogicalPlan) -> Rewritten<LogicalPlan> {
     keys.compute_for(node)
 }
 
-/// Adds columns to the input of a step, filters that by a condition, and hides the columns from the step's parent.
+/// Adds columns to the input of a step, filters that by a condition, and hides the columns from the step's
+/// parent.
 pub(super) fn add_to_input(
     node: LogicalPlan,
     added: &[Expr],
@@ -118,7 +119,8 @@ impl Keys {
         self.reuse(key);
     }
 
-    /// `first_value`, which also runs `DISTINCT ON`, panics for a repeated key. That key cannot change the order.
+    /// `first_value`, which also runs `DISTINCT ON`, panics for a repeated key. That key cannot change the
+    /// order.
     fn take_once(&mut self, order: &mut Vec<SortExpr>) {
         drop_repeats(order, |key| &key.expr);
         order.iter_mut().for_each(|key| self.take(&mut key.expr));

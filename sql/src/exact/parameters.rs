@@ -41,14 +41,18 @@ fn inferred(plan: &LogicalPlan) -> Result<HashMap<String, DataType>> {
                 .insert(id.clone(), field.data_type().clone())
                 .is_some_and(|earlier| earlier != *field.data_type())
         {
-            return refuse(&format!(
-                "the parameter {id}, which may have several types. Give each use the same cast"
-            ));
+            return refuse_several_types(id);
         }
         Ok(TreeNodeRecursion::Continue)
     };
     plan.apply_with_subqueries(|step| step.apply_expressions(|it| it.apply(&mut note)))?;
     Ok(types)
+}
+
+pub(crate) fn refuse_several_types<T>(id: &str) -> Result<T> {
+    refuse(&format!(
+        "the parameter {id}, which may have several types. Give each use the same cast"
+    ))
 }
 
 /// Gives a parameter the type that its other operand has by now.

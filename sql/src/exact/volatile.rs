@@ -1,7 +1,7 @@
 //! Gives each call of `random()` and `uuid()` one value for each row of its step.
 //!
-//! DataFusion copies and merges expressions, and moves a condition without columns below joins and aggregates. So each
-//! call becomes a column of the step's input. A query fails if a call was copied or merged before that.
+//! DataFusion copies and merges expressions, and moves a condition without columns below joins and aggregates.
+//! So each call becomes a column of the step's input. A query fails if a call was copied or merged before that.
 
 use std::ops::ControlFlow;
 
@@ -17,8 +17,8 @@ use super::functions::Check;
 use super::{Rewritten, has, keys};
 use crate::error::refuse;
 
-pub(crate) const COPIED: &str = "a call of random() or uuid() that would run twice or not at all. Make it a column of a \
-    subquery, and read that once";
+pub(crate) const COPIED: &str = "a call of random() or uuid() that would run twice or not at all. \
+    Make it a column of a subquery, and read that once";
 
 fn is_call(value: &ast::Expr) -> bool {
     let ast::Expr::Function(call) = value else { return false };

@@ -118,7 +118,8 @@ fn ensure_no_plus(key: &Expr) -> ControlFlow<&'static str> {
     }
 }
 
-/// Refuses `array_agg(a ORDER BY 1)`. The 1 is a constant in PostgreSQL, and a column of the table in DataFusion.
+/// Refuses `array_agg(a ORDER BY 1)`. The 1 is a constant in PostgreSQL, and a column of the table in
+/// DataFusion.
 pub(super) fn check_call(expression: &Expr) -> ControlFlow<&'static str> {
     let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = expression else {
         return Continue(());
@@ -143,7 +144,8 @@ fn replace_positions(keys: &mut [Expr], columns: &[Expr]) -> ControlFlow<&'stati
     Continue(())
 }
 
-/// Writes `ORDER BY 1` for an expression of `SELECT DISTINCT`. DataFusion does not find it under a column's name.
+/// Writes `ORDER BY 1` for an expression of `SELECT DISTINCT`. DataFusion does not find it under a column's
+/// name.
 pub(super) fn number_sort_keys(query: &mut Query) {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
         (&*query.body, &mut query.order_by)
@@ -160,8 +162,9 @@ pub(super) fn number_sort_keys(query: &mut Query) {
     }
 }
 
-/// In PostgreSQL only a plain name means a column of the result. DataFusion prefers those within expressions too,
-/// as in `SELECT -a AS a .. ORDER BY a + 1`. So such a key becomes a column, which an outer query leaves out.
+/// In PostgreSQL only a plain name means a column of the result. DataFusion prefers those within expressions
+/// too, as in `SELECT -a AS a .. ORDER BY a + 1`. So such a key becomes a column, which an outer query leaves
+/// out.
 pub(super) fn select_hidden_keys(query: &mut Query) -> ControlFlow<&'static str> {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
         (&mut *query.body, &mut query.order_by)

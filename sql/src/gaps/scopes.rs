@@ -33,12 +33,13 @@ impl Visitor for FindTable {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
-        match table {
-            TableFactor::Table { name, args: None, .. } if matches!(&name.0[..], [ObjectNamePart::Identifier(only)] if folded(only) == self.0) => {
-                Break(())
-            }
-            _ => Continue(()),
+        if let TableFactor::Table { name, args: None, .. } = table
+            && let [ObjectNamePart::Identifier(only)] = &name.0[..]
+            && folded(only) == self.0
+        {
+            return Break(());
         }
+        Continue(())
     }
 }
 
@@ -84,8 +85,8 @@ fn check_aliases(select: &Select) -> ControlFlow<&'static str> {
     })
 }
 
-/// DataFusion gives the computed columns after `UNION` and its relatives the names of those before it. They would
-/// hide other columns from `ORDER BY` and `HAVING`.
+/// DataFusion gives the computed columns after `UNION` and its relatives the names of those before it. They
+/// would hide other columns from `ORDER BY` and `HAVING`.
 pub(super) fn name_operands(body: &mut SetExpr) {
     if let SetExpr::SetOperation { left, right, .. } = body {
         name_operands(left);

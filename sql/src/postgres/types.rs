@@ -118,7 +118,8 @@ impl Visitor for Completed {
     }
 }
 
-/// Casts parameters to their declared types. Each numeric has digits of its own, so it gets the type of its value.
+/// Casts parameters to their declared types. Each numeric has digits of its own, so it gets the type of its
+/// value.
 pub(super) fn declare(
     mut statement: Statement,
     declared: &[Option<Type>],
@@ -232,7 +233,12 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
     let is_no_text = to.is_string()
         && !from.is_string()
         && !matches!(from, DataType::Null | DataType::Dictionary(..));
-    if is_no_text || to.is_decimal() || may_round && *cast(&converted, from)? != **array {
+    let is_narrowed = (from, to) == (&DataType::Float64, &DataType::Float32);
+    if is_no_text
+        || is_narrowed
+        || to.is_decimal()
+        || may_round && *cast(&converted, from)? != **array
+    {
         let text =
             "a result does not fit the type that the query has announced. Cast its parameters";
         return fail(ErrorKind::Invalid, text);

@@ -8,13 +8,14 @@ use datafusion::common::tree_node::TreeNodeRecursion::Continue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::error::refuse;
+use crate::exact::refuse_several_types;
 
 /// They read each argument as a text. The planner infers no types from functions.
 const TEXT_FUNCTIONS: [&str; 7] =
     ["btrim", "ends_with", "lower", "replace", "starts_with", "strpos", "upper"];
 
-/// Refuses a parameter with several uses, unless all are known to have one type. A declared type is a cast at each use.
+/// Refuses a parameter with several uses, unless all are known to have one type. A declared type is a cast at
+/// each use.
 pub(super) fn check(plan: &LogicalPlan) -> Result<()> {
     let mut types = HashMap::new();
     let mut note = |value: &Expr, parent: Option<&Expr>| {
@@ -29,10 +30,7 @@ pub(super) fn check(plan: &LogicalPlan) -> Result<()> {
         };
         let of = of.filter(|it| !it.is_null()).map(family);
         match types.insert(parameter.id.clone(), of.clone()) {
-            Some(earlier) if of.is_none() || earlier != of => refuse(&format!(
-                "the parameter {}, which may have several types. Give each use the same cast",
-                parameter.id
-            )),
+            Some(earlier) if of.is_none() || earlier != of => refuse_several_types(&parameter.id),
             _ => Ok(Continue),
         }
     };

@@ -20,6 +20,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast;
+use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::{DfSessionService, Parser, pgwire};
 use futures_util::stream::{iter, once};
 use futures_util::{Sink, SinkExt, StreamExt, TryStreamExt};
@@ -75,6 +76,8 @@ struct Prepared {
     parameters: Vec<Type>,
     /// The columns of the plan, as the client is told.
     columns: SchemaRef,
+    /// The plan could not be analysed without values, so `columns` has the planner's first types.
+    are_types_guessed: bool,
 }
 
 /// How much of a plan serves all its executions.
@@ -114,6 +117,7 @@ impl Connection {
                 plan: None,
                 reuse: Reuse::Nothing,
                 parameters: Vec::new(),
+                are_types_guessed: false,
                 columns,
             });
         }
@@ -133,6 +137,7 @@ impl Connection {
         }
         parameters.iter_mut().filter(|of| **of == Type::UNKNOWN).for_each(|of| *of = Type::TEXT);
         let analysed = self.session.analyse(plan.clone()).await;
+        let are_types_guessed = analysed.is_err();
         let columns = analysed.as_ref().map_or(plan.schema(), Analysed::columns);
         let columns = types::described(columns);
         let reuse =
@@ -143,7 +148,7 @@ impl Connection {
             } else {
                 Reuse::Plan
             };
-        Ok(Prepared { parsed, plan: Some(plan), reuse, parameters, columns })
+        Ok(Prepared { parsed, plan: Some(plan), reuse, parameters, columns, are_types_guessed })
     }
 
     /// The plan with these values for its parameters. `None` for a command.
@@ -178,6 +183,13 @@ impl Connection {
         let Some(plan) = self.bind(prepared, values).await.map_err(failed)? else {
             return commands::run(&prepared.parsed, &mut lock(&self.session.settings), fields);
         };
+        if prepared.are_types_guessed {
+            let actual =
+                arrow_schema_to_pg_fields(&types::described(plan.columns()), format, None)?;
+            if actual.iter().zip(fields.iter()).any(|(it, told)| it.datatype() != told.datatype()) {
+                return types::misfit().map_err(failed);
+            }
+        }
         let (options, notices) = (lock(&self.session.settings).options, self.notices.clone());
         let (statement, batches) = self.session.run(plan, options).await.map_err(failed)?;
         let (columns, schema) = (fields.clone(), prepared.columns.clone());

@@ -142,7 +142,7 @@ class Plans(Case):
     def test_a_parameter_that_decides_the_type_of_several_rows_needs_a_cast(self):
         rounds = "* FROM (WITH RECURSIVE r(a, n) AS (SELECT #, 1 UNION ALL SELECT a, n + 1 FROM r WHERE n < 2) SELECT * FROM r) s"
         self.assert_refused("decides a type", [(rounds.replace("#", it), "x") for it in ["%s", "lower(%s)", "string_to_array(%s, ',')"]])
-        self.assert_refused("Cast its parameters", [("0.1::real + 0, (SELECT %s UNION SELECT 'a') AS a", "a")])
+        self.assert_refused("Cast its parameters", [(f"{it}, encode('a', %s)", "hex") for it in ["0.1::real + 0", "date '2020-01-31' + interval '1 day'"]])
         self.assert_refused("Cast its parameters", [("%s UNION ALL SELECT 9", it) for it in ["10", None]])
         self.assert_as_postgresql([(rounds.replace("#", "%s::text"), "x"), ("%s::int UNION ALL SELECT 9", "10"), ("%s UNION ALL SELECT 'b'", "a")])
 

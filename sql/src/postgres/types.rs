@@ -210,6 +210,11 @@ pub(super) fn rows(
     }))
 }
 
+pub(super) fn misfit<T>() -> Result<T> {
+    let text = "a result does not fit the type that the query has announced. Cast its parameters or that column";
+    fail(ErrorKind::Invalid, text)
+}
+
 fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<ArrayRef> {
     let strict = CastOptions { safe: false, ..CastOptions::default() };
     let (from, cast) = (array.data_type(), |array, to| cast_with_options(array, to, &strict));
@@ -233,15 +238,8 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
     let is_no_text = to.is_string()
         && !from.is_string()
         && !matches!(from, DataType::Null | DataType::Dictionary(..));
-    let is_narrowed = (from, to) == (&DataType::Float64, &DataType::Float32);
-    if is_no_text
-        || is_narrowed
-        || to.is_decimal()
-        || may_round && *cast(&converted, from)? != **array
-    {
-        let text =
-            "a result does not fit the type that the query has announced. Cast its parameters";
-        return fail(ErrorKind::Invalid, text);
+    if is_no_text || to.is_decimal() || may_round && *cast(&converted, from)? != **array {
+        return misfit();
     }
     // The library would write `inf`, which clients in JavaScript read as NaN.
     if to.is_floating() && format == FieldFormat::Text {

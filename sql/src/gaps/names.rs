@@ -39,7 +39,7 @@ fn is_single(name: &str, among: &[Option<String>]) -> bool {
 pub(super) fn check(query: &Query) -> ControlFlow<&'static str> {
     let keys = match &query.order_by {
         Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) => &keys[..],
-        _ => &[],
+        Some(OrderBy { kind: OrderByKind::All(_), .. }) | None => &[],
     };
     check_body(&query.body, keys.iter().filter_map(|key| bare_name(&key.expr)).collect())
 }
@@ -77,7 +77,9 @@ fn of_item(item: &SelectItem) -> Option<String> {
     match item {
         SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
         SelectItem::UnnamedExpr(value) => implied(value),
-        _ => None,
+        SelectItem::ExprWithAliases { .. }
+        | SelectItem::Wildcard(_)
+        | SelectItem::QualifiedWildcard(..) => None,
     }
 }
 

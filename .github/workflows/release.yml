@@ -1,4 +1,4 @@
-# Builds the packages of a release from its tag, tests them, and attaches them to the release:
+# Runs all suites for a tag. Then builds its packages, tests them, and attaches them to the release:
 #   git tag v0.1.0 && git push origin v0.1.0
 name: release
 
@@ -10,7 +10,10 @@ permissions:
   contents: write
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
   packages:
+    needs: test
     strategy:
       # A failure on one platform keeps only its own packages from the release.
       fail-fast: false

@@ -73,7 +73,9 @@ class Logs(Case):
         self.it.append("trimmed", ["x" * 500] * 60_000)
         queries = [self.begin("SELECT * FROM log('trimmed')", *flags) for flags in [[], ["--partial"]]]
         for query in queries:
+            # The names of the columns can come before the query has begun to read the log.
             query.stdout.readline()
+            self.assertIn("xxx", query.stdout.readline())
         self.it.cli("log", "trim", "trimmed", "--before", 59_000)
         for query, code in zip(queries, [6, 0]):
             self.assertIn("of the log trimmed: they were dropped", query.communicate()[1])

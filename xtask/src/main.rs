@@ -1,5 +1,5 @@
 //! The house rules as commands: `cargo xtask verify` reads and judges, `cargo xtask fix` writes. `cargo xtask
-//! package` builds packages.
+//! test` runs suites of tests, and `cargo xtask package` builds packages.
 //!
 //! Invariants: `verify` changes no file of the repository; every rule is a pure function over a
 //! graph or over texts, and has a test in which a planted violation is found; rules with numbers,
@@ -20,6 +20,7 @@ mod package;
 mod purity;
 mod repo;
 mod sizes;
+mod suites;
 mod texts;
 mod violation;
 
@@ -62,6 +63,7 @@ const STEPS: &[Step] = &[
     Step { name: "texts", about: "files open with a doc, and words are meant", run: texts::run },
     Step { name: "links", about: "links of the documents resolve", run: links::run },
     Step { name: "excerpts", about: "documents show source as it is", run: excerpts::run },
+    Step { name: "suites", about: "each test and folder is in a suite", run: suites::check::run },
     Step { name: "fmt", about: "cargo fmt --check", run: commands::fmt },
     Step { name: "clippy", about: "cargo clippy, warnings denied", run: commands::clippy },
     Step { name: "doc", about: "cargo doc, warnings denied", run: commands::doc },
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let result = match words.as_slice() {
         ["verify", names @ ..] => verify(names),
+        ["test", words @ ..] => suites::run::main(&repo::root(), words),
         ["package", words @ ..] => package::run(&repo::root(), words),
         ["fix"] => commands::fix(&repo::root()),
         ["limits"] => Repo::load(&repo::root())
@@ -91,6 +94,7 @@ fn main() -> ExitCode {
 fn usage() -> String {
     let mut text = String::from(
         "usage: cargo xtask verify [STEP ..]   judge, without changing anything\n       \
+         cargo xtask test --help         run suites of tests\n       \
          cargo xtask fix                 format, and apply what clippy suggests\n       \
          cargo xtask limits              print all limits\n       \
          cargo xtask package --help      build packages for users\n\nsteps:\n",

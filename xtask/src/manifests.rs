@@ -35,6 +35,7 @@ pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
         found.extend(integration_tests(place, package));
         let folder = place.parent().unwrap_or(place).join("src");
         let sources = repo.sources.iter().filter(|file| Path::new(&file.path).starts_with(&folder));
+        found.extend(unit_tests(place, package, sources.clone()));
         found.extend(doc_tests(place, package, sources));
     }
     Ok(found)
@@ -91,6 +92,21 @@ fn integration_tests(place: &Path, package: &Package) -> Vec<Violation> {
             Violation::new(place.display().to_string(), what, fix)
         })
         .collect()
+}
+
+/// Unit tests must run, and a crate without any is not compiled a second time for them.
+fn unit_tests<'a>(
+    place: &Path,
+    package: &Package,
+    mut sources: impl Iterator<Item = &'a TextFile>,
+) -> Option<Violation> {
+    let is_tested = package.targets.iter().any(|target| target.test && target.kind != ["test"]);
+    let (what, fix) = match (is_tested, sources.any(TextFile::has_tests)) {
+        (true, false) => ("the crate has no unit tests", "add test = false"),
+        (false, true) => ("the unit tests of the crate do not run", "remove test = false"),
+        (true, true) | (false, false) => return None,
+    };
+    Some(Violation::new(place.display().to_string(), what, format!("{fix} below [lib] or [[bin]]")))
 }
 
 /// Examples in a library's documents must run, and a library without any says so.
@@ -155,11 +171,12 @@ mod tests {
     }
 
     #[test]
-    fn a_second_integration_binary_is_found() {
+    fn a_needless_test_binary_and_tests_that_never_run_are_found() {
         let target = |name: &str, kind: &str| Target {
             name: name.into(),
             kind: vec![kind.into()],
             doctest: false,
+            test: true,
         };
         let mut package = Package {
             id: "a".into(),
@@ -171,6 +188,12 @@ mod tests {
         assert_eq!(integration_tests(Path::new("a"), &package), []);
         package.targets.push(target("more", "test"));
         assert_eq!(integration_tests(Path::new("a"), &package).len(), 1);
+
+        let source = [TextFile { path: "a/src/lib.rs".into(), text: "#[test]".into() }];
+        assert_eq!(unit_tests(Path::new("a"), &package, source.iter()), None);
+        assert!(unit_tests(Path::new("a"), &package, [].iter()).is_some());
+        package.targets[0].test = false;
+        assert!(unit_tests(Path::new("a"), &package, source.iter()).is_some());
     }
 
     #[test]

@@ -30,6 +30,12 @@ impl TextFile {
             || name.ends_with("_tests.rs")
             || folders.iter().any(|folder| matches!(*folder, "tests" | "benches" | "fuzz_targets"))
     }
+
+    /// Whether the file has a test function.
+    pub(crate) fn has_tests(&self) -> bool {
+        let mut lines = self.text.lines().map(str::trim_start);
+        lines.any(|line| line.starts_with("#[test]") || line.starts_with("#[tokio::test"))
+    }
 }
 
 /// What `cargo metadata` says.
@@ -37,6 +43,7 @@ impl TextFile {
 pub(crate) struct Metadata {
     pub(crate) packages: Vec<Package>,
     pub(crate) workspace_members: Vec<String>,
+    pub(crate) workspace_default_members: Vec<String>,
     pub(crate) resolve: Resolve,
 }
 
@@ -65,6 +72,8 @@ pub(crate) struct Target {
     pub(crate) kind: Vec<String>,
     /// Whether examples in its documents run as tests.
     pub(crate) doctest: bool,
+    /// Whether Cargo compiles it again as a program of unit tests.
+    pub(crate) test: bool,
 }
 
 /// The graph that cargo resolved.
@@ -122,6 +131,12 @@ impl Repo {
     pub(crate) fn members(&self) -> impl Iterator<Item = &Package> {
         let members = &self.metadata.workspace_members;
         self.metadata.packages.iter().filter(|package| members.contains(&package.id))
+    }
+
+    /// The folder of a package of this workspace, from the root.
+    pub(crate) fn folder_of(&self, package: &Package) -> String {
+        let folder = package.manifest_path.parent().unwrap_or(&self.root);
+        folder.strip_prefix(&self.root).unwrap_or(folder).to_string_lossy().into_owned()
     }
 
     /// A rule file of `xtask/rules/`.

@@ -1,5 +1,6 @@
 # Plugins: each round has a plugin count in a key of its own.
 PLUGIN=kv_counter
+NEEDS="a compiler for WebAssembly"
 RIGHTS="full:kv-counter"
 
 prepare() { aspen-cli plugin install plugin.wasm; }

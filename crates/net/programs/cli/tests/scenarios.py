@@ -1,6 +1,6 @@
 """The scenarios of docs/acceptance.md that need a firewall, other programs or much time.
 
-.ci/acceptance runs them in a network namespace of their own.
+The suite `scenarios` runs them in a network namespace of their own.
 """
 
 import json
@@ -260,6 +260,6 @@ class Scenarios(unittest.TestCase):
 
 if __name__ == "__main__":
     if os.getpid() != 1:
-        sys.exit("these tests change the firewall, so they need namespaces of their own. Run .ci/acceptance")
+        sys.exit("these tests change the firewall, so they need namespaces of their own. Run cargo xtask test scenarios")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     unittest.main(verbosity=2)

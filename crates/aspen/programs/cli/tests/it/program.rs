@@ -166,6 +166,7 @@ fn a_result_that_cannot_be_written_is_said() {
 }
 
 #[test]
+#[ignore = "cargo xtask test systems"]
 fn a_change_of_the_members_whose_answer_was_lost_is_told_as_it_stands() {
     let member = Member::start(Pong {});
     member.fail(ApiError::new(ErrorCode::Timeout, "the outcome is unknown"));

@@ -22,20 +22,21 @@ fn teams(cli: &Cli) -> BTreeSet<String> {
     blobs.map(|blob| blob["team"].as_str().unwrap_or("-").to_owned()).collect()
 }
 
-/// Stores an object with a new S3 key. Returns what the client says; `None` if there is no client.
-pub(crate) fn put_object(node: &Node, name: &str, bytes: usize) -> Option<String> {
+/// Stores an object with a new S3 key. Returns what the client says.
+pub(crate) fn put_object(node: &Node, name: &str, bytes: usize) -> String {
     let key = Cli::of(node).run(&["s3", "key", "create", "--name", name]);
     let script = format!(
         "{CLIENT}import os\ns3.create_bucket(Bucket='of-{name}')\n\
          s3.put_object(Bucket='of-{name}', Key='k', Body=os.urandom({bytes}))"
     );
-    let mut command = Command::new(python()?);
+    let mut command = Command::new(python());
     command.args(["-c", &script, &format!("http://{}", node.field("s3"))]);
     let output = command.envs(key.text().lines().filter_map(|line| line.split_once('='))).output();
-    Some(String::from_utf8_lossy(&output.unwrap().stderr).into_owned())
+    String::from_utf8_lossy(&output.unwrap().stderr).into_owned()
 }
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &words("--enable-token-auth --s3-port 0"));
@@ -74,9 +75,10 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     let log = cli.json(&["log", "status", "a"]).json();
     assert_eq!(log["team"], "events", "{log}");
 
-    let mut expected = vec!["-", "files", "values", "artifacts", "results", "git"];
+    put_object(&node, "objects", 9);
+
+    let mut expected = vec!["-", "files", "values", "artifacts", "results", "git", "objects"];
     expected.extend(["pipelines of team", "repositories of team"]);
-    expected.extend(put_object(&node, "objects", 9).map(|_| "objects"));
     assert_eq!(teams(&cli), expected.into_iter().map(str::to_owned).collect());
 }
 

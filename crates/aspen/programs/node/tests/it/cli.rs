@@ -1,9 +1,8 @@
-//! The command line under test: found where cargo leaves it, or built.
+//! The command line under test.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
-use std::time::SystemTime;
+use std::process::{Child, Stdio};
+use std::sync::LazyLock;
 
 use aspen_api::ClusterTicket;
 use serde_json::Value;
@@ -11,53 +10,25 @@ use serde_json::Value;
 use crate::process::{Node, ticket_path};
 use crate::ran::{Ran, isolated};
 
-/// The program: the one beside the node's if it is of the present sources, as when the whole
-/// workspace is tested, and else a new one.
+/// The path of `aspen-cli`.
 pub(crate) fn program() -> &'static Path {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM.get_or_init(|| {
-        let node = Path::new(env!("CARGO_BIN_EXE_aspen-node"));
-        let beside = node.with_file_name("aspen-cli");
-        if is_current(&beside) { beside } else { build(node, "aspen-cli") }
-    })
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| beside_node("aspen-cli"));
+    &PROGRAM
 }
 
-/// Whether a program is newer than everything that cargo noted it was built from, or the caller says so.
-fn is_current(program: &Path) -> bool {
-    if std::env::var_os("PROGRAMS_ARE_BUILT").is_some() && program.exists() {
-        return true;
+/// A program of another package. `cargo test` builds it, but `cargo test -p aspen-node` does not.
+pub(crate) fn beside_node(name: &str) -> PathBuf {
+    let program = Path::new(env!("CARGO_BIN_EXE_aspen-node")).with_file_name(name);
+    let advice = format!("Add `-p {name}` to `cargo test`, or run `cargo build -p {name}`");
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    let Some(built) = modified(&program) else { panic!("{name} is missing. {advice}") };
+    // `cargo build` lists the sources of a program in this file.
+    let sources = std::fs::read_to_string(program.with_extension("d")).unwrap_or_default();
+    let mut sources = sources.split_whitespace().skip(1);
+    if let Some(source) = sources.find(|source| modified(Path::new(source)) > Some(built)) {
+        panic!("{name} is older than {source}. {advice}");
     }
-    let changed = |path: &Path| path.metadata().and_then(|m| m.modified()).ok();
-    let Some(built) = changed(program) else { return false };
-    let Ok(noted) = std::fs::read_to_string(program.with_extension("d")) else { return false };
-    let Some((_, sources)) = noted.split_once(": ") else { return false };
-    let sources = sources.replace("\\ ", "\0");
-    let mut sources = sources.split_whitespace().map(|path| PathBuf::from(path.replace('\0', " ")));
-    let own = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("cli").join("src/main.rs");
-    let is_older = |path: &Path| changed(path).is_some_and(|at: SystemTime| at <= built);
-    sources.clone().any(|path| path == own) && sources.all(|path| is_older(&path))
-}
-
-/// Builds a program as the node was built.
-pub(crate) fn build(node: &Path, name: &str) -> PathBuf {
-    let profile = match node.parent().unwrap().file_name().unwrap().to_str().unwrap() {
-        "debug" => "test",
-        other => other,
-    };
-    let output = Command::new(env!("CARGO"))
-        .args(["build", "--offline", "--package", name, "--bin", name])
-        .args(["--profile", profile, "--message-format", "json-render-diagnostics"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let messages = String::from_utf8(output.stdout).unwrap();
-    let built = messages.lines().find_map(|line| {
-        let message: Value = serde_json::from_str(line).unwrap();
-        let is_it = message["target"]["name"] == name;
-        message["executable"].as_str().filter(|_| is_it).map(PathBuf::from)
-    });
-    built.expect("cargo names the program it built")
+    program
 }
 
 /// The command line with a ticket.

@@ -39,9 +39,10 @@ fn curl(url: &str, token: &str, more: &[&str]) -> (Value, u16) {
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "-7d") else { return };
+    let clock = FakeClock::new(&folder, "-7d");
     let (data, seal_key) = (folder.path().join("node"), folder.path().join("seal.key"));
     let flags = ["--seal-key-file", seal_key.to_str().unwrap(), "--webhook-allow", "loopback"];
     let node = clock.start(&data, &flags);
@@ -75,9 +76,10 @@ fn after_a_week_without_power_credentials_have_ended_and_dates_are_right() {
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_leader_whose_clock_is_a_day_ahead_starts_and_stops_no_work_and_is_named() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "+0") else { return };
+    let clock = FakeClock::new(&folder, "+0");
     let [first, second, _third] = formed(&folder);
     let data = first.folder().to_owned();
     first.kill();
@@ -136,7 +138,7 @@ fn client_certificates(folder: &Path) {
 
 /// Runs `check` while node 1 of three has a clock that is a day ahead, and again a day behind.
 fn with_wrong_clocks(folder: &TempDir, flags: &[&str], check: impl Fn(&Node, &Cli, &str)) {
-    let Some(clock) = FakeClock::new(folder, "+0") else { return };
+    let clock = FakeClock::new(folder, "+0");
     let [first, second, _third] = formed(folder);
     let data = first.folder().to_owned();
     first.kill();
@@ -153,6 +155,7 @@ fn with_wrong_clocks(folder: &TempDir, flags: &[&str], check: impl Fn(&Node, &Cl
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_member_with_a_wrong_clock_checks_client_certificates_by_the_clusters_time() {
     let folder = TempDir::new().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
@@ -171,8 +174,9 @@ fn a_member_with_a_wrong_clock_checks_client_certificates_by_the_clusters_time()
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_member_with_a_wrong_clock_checks_s3_signatures_by_the_clusters_time() {
-    let Some(python) = s3::python() else { return };
+    let python = s3::python();
     let folder = TempDir::new().unwrap();
     with_wrong_clocks(&folder, &["--s3-port", "0"], |node, cli, bucket| {
         let key = run(cli, "s3 key create");
@@ -189,9 +193,10 @@ fn a_member_with_a_wrong_clock_checks_s3_signatures_by_the_clusters_time() {
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_member_that_cannot_tell_the_time_issues_no_token_that_lasts_too_long() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "+365d") else { return };
+    let clock = FakeClock::new(&folder, "+365d");
     let seal_key = folder.path().join("seal.key");
     let flags = [&TIMING[..], &["--seal-key-file", seal_key.to_str().unwrap()]].concat();
     let first = Node::start(&folder.path().join("1"), &[&flags[..], &["--node-id", "1"]].concat());
@@ -217,9 +222,10 @@ fn a_member_that_cannot_tell_the_time_issues_no_token_that_lasts_too_long() {
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_member_that_restarts_alone_does_not_go_back_in_time() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "-1d") else { return };
+    let clock = FakeClock::new(&folder, "-1d");
     let nodes = formed(&folder);
     let data = nodes[0].folder().to_owned();
     let day = |node: &Node| {
@@ -236,9 +242,10 @@ fn a_member_that_restarts_alone_does_not_go_back_in_time() {
 }
 
 #[test]
+#[ignore = "cargo xtask test clocks"]
 fn a_single_node_continues_its_schedules_and_removes_old_jobs_after_its_clock_was_ahead() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "+1d") else { return };
+    let clock = FakeClock::new(&folder, "+1d");
     let node = clock.start(&folder.path().join("node"), &["--job-retention", "1s"]);
     let cli = Cli::of(&node);
     let cancelled_job = || {

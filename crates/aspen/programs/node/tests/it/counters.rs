@@ -7,12 +7,12 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::process::{Node, client};
+use crate::shared;
 
 #[test]
 fn every_verb_says_what_the_counter_is_now() {
-    let folder = TempDir::new().unwrap();
-    let node = Node::start(folder.path(), &[]).unwrap();
-    let cli = Cli::of(&node);
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let counter = |args: &[&str]| cli.run(&[&["counter"], args].concat()).text().trim().to_owned();
     assert_eq!(counter(&["get", "visits"]), "0");
     assert_eq!(counter(&["incr", "visits"]), "1");

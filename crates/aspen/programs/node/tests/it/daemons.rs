@@ -212,7 +212,7 @@ async fn each_event_is_counted_once_when_the_leader_dies_with_the_daemon() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it takes minutes"]
+#[ignore = "cargo xtask test storms"]
 async fn each_event_is_counted_once_when_the_leader_dies_with_the_daemon_twenty_times() {
     kill_host_and_leader(20).await;
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::install::install;
+use crate::installed::installed;
 use crate::process::Node;
 
 /// The wall clock of one node.
@@ -14,11 +14,11 @@ pub(crate) struct FakeClock {
 }
 
 impl FakeClock {
-    pub(crate) fn new(folder: &TempDir, offset: &str) -> Option<Self> {
-        let library = install("crates/aspen/programs/node/tests/faketime")?.join("libfaketime.so");
+    pub(crate) fn new(folder: &TempDir, offset: &str) -> Self {
+        let library = installed("libfaketime.so");
         let clock = Self { library, file: folder.path().join("clock") };
         clock.set(offset);
-        Some(clock)
+        clock
     }
 
     /// Sets its distance from the real time, such as `+1d`.

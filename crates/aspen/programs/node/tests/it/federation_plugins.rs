@@ -8,6 +8,7 @@ use crate::plugins::{install, module};
 use crate::process::until;
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_plugin_edits_documents_and_serves_a_cluster_that_lacks_it() {
     let folder = TempDir::new().unwrap();
     let [paris, berlin] = ["paris", "berlin"].map(|name| Peer::start(&folder, name));

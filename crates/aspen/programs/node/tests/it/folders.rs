@@ -229,7 +229,7 @@ fn copy_is_refused(is_copied_while_it_runs: bool) {
     acquainted([&first, &second, &third]);
     let third = match is_copied_while_it_runs {
         true => {
-            copy(&path, &copied, "");
+            third.while_suspended(|| copy(&path, &copied, ""));
             third
         }
         false => {
@@ -278,7 +278,7 @@ fn a_copy_of_a_cluster_of_one_is_no_second_cluster() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "node", &[]);
     let copied = folder.path().join("copy");
-    copy(node.folder(), &copied, "");
+    node.while_suspended(|| copy(node.folder(), &copied, ""));
     let port = free_udp_port();
     let said = refusal(&copied, &["--bind-port", &port]);
     assert!(said.contains(&node.field("udp")) && said.contains(&port), "{said}");

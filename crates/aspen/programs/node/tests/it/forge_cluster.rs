@@ -122,7 +122,7 @@ fn a_node_that_is_killed_during_a_push_leaves_the_old_or_the_new_state() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test storms"]
 fn so_do_forty_kills() {
     kill_during_pushes(40);
 }

@@ -28,7 +28,10 @@ impl SmallDisk {
         std::fs::create_dir(&path).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=80m", "tmpfs"]).arg(&path);
-        assert!(mount.status().unwrap().success(), "this test may not mount: see .ci/nightly");
+        assert!(
+            mount.status().unwrap().success(),
+            "this test may not mount: run `cargo xtask test full-disk`"
+        );
         Self(path)
     }
 
@@ -61,7 +64,7 @@ fn restart(path: &Path) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_deleted() {
     let folder = TempDir::new().unwrap();
     let disks = ["1", "2", "3"].map(|name| SmallDisk::mount(folder.path().join(name)));
@@ -98,7 +101,7 @@ async fn nodes_that_filled_up_together_start_and_write_again_once_half_is_delete
 }
 
 #[test]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
@@ -129,7 +132,7 @@ fn pushes_leave_room_for_the_store_and_lose_nothing_on_a_full_disk() {
 }
 
 #[test]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
@@ -146,7 +149,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
     let refused = (1..).map(|round| put("shop", round)).find(|ran| ran.code != 0).unwrap();
     assert!(refused.stderr.contains("the team shop has used its share"), "{}", refused.stderr);
     let said = crate::blob_shares::put_object(&node, "shop", 5 << 20);
-    assert!(said.as_ref().is_none_or(|said| said.contains("QuotaExceeded")), "{said:?}");
+    assert!(said.contains("QuotaExceeded"), "{said}");
     cli.json(&["repo", "create", APP]).json();
     let lfs = |team| {
         let objects = Objects::of(&node, APP, &token(&node, team, &["repo-write:"]));
@@ -160,7 +163,7 @@ fn a_team_that_fills_its_share_of_blobs_leaves_room_for_others() {
 }
 
 #[test]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn restarts_take_no_room() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
@@ -175,7 +178,7 @@ fn restarts_take_no_room() {
 }
 
 #[test]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn logs_use_the_share_of_their_team_and_give_it_back() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));
@@ -205,7 +208,7 @@ fn logs_use_the_share_of_their_team_and_give_it_back() {
 }
 
 #[test]
-#[ignore = "it mounts file systems: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn a_team_that_fills_its_share_of_the_store_leaves_room_for_others() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("1"));

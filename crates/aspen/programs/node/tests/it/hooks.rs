@@ -389,6 +389,7 @@ fn a_hook_follows_its_log_across_a_recovery() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_script_reads_its_event_literally_and_a_plugin_gets_a_request() {
     let (folder, _node, cli, _) = alone(&[]);
     let (script, seen) = (folder.path().join("hook.sh"), folder.path().join("seen"));

@@ -144,7 +144,7 @@ async fn jobs_complete_once_while_workers_and_leaders_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes 90 s; .ci/nightly runs it"]
+#[ignore = "cargo xtask test storms"]
 async fn ten_thousand_jobs_complete_once() {
     storm(10_000, 25).await;
 }

@@ -145,9 +145,10 @@ fn a_script_gets_its_secrets_and_stays_within_its_limits() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn no_process_outlives_its_attempt() {
-    let sandboxes = ["none"].into_iter().chain(crate::sandbox::has_sandbox().then_some("bwrap"));
-    sandboxes.for_each(end_attempts);
+    end_attempts("none");
+    end_attempts("bwrap");
 }
 
 fn end_attempts(sandbox: &str) {
@@ -218,6 +219,7 @@ fn a_schedule_follows_the_wall_clock_after_an_outage() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_node_runs_a_module_within_the_limits_of_a_plugin() {
     // Building the plugins installs the compiler.
     let target = module("echo_plugin").ancestors().nth(4).unwrap().to_owned();

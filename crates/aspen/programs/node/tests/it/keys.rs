@@ -5,6 +5,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::process::{Node, until};
+use crate::shared;
 
 fn node() -> (TempDir, Node, Cli) {
     let folder = TempDir::new().unwrap();
@@ -15,7 +16,8 @@ fn node() -> (TempDir, Node, Cli) {
 
 #[test]
 fn scenario_06_keys_are_set_read_overwritten_and_deleted() {
-    let (_folder, _node, cli) = node();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let run = |args: &[&str]| {
         let ran = cli.run(args);
         (ran.code, ran.text().to_owned())
@@ -45,7 +47,9 @@ fn scenario_06_keys_are_set_read_overwritten_and_deleted() {
 
 #[test]
 fn scenario_06_values_of_any_bytes_and_odd_keys_come_out_unchanged() {
-    let (folder, _node, cli) = node();
+    let folder = TempDir::new().unwrap();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     let path = folder.path().join("value");
     std::fs::write(&path, &bytes).unwrap();
@@ -149,7 +153,9 @@ fn keys_are_deleted_by_prefix_only_on_a_second_word() {
 
 #[test]
 fn any_number_of_large_values_is_replaced_and_deleted() {
-    let (folder, _node, cli) = node();
+    let folder = TempDir::new().unwrap();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let file = folder.path().join("keys");
     let import = |value: &str| {
         let lines: String = (0..40).map(|n| format!("p/{n}={value}\n")).collect();
@@ -182,30 +188,31 @@ fn older_revisions_are_read_and_those_to_come_are_refused() {
 
 #[test]
 fn scenario_06_a_conflict_is_exit_code_1_with_the_result_on_stdout() {
-    let (_folder, _node, cli) = node();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let swap = |expected: Option<&str>, new: &str| {
         let expected = expected.map(|e| ["--expected", e]);
         let expected = expected.as_ref().map_or(&[][..], |e| &e[..]);
-        let ran = cli.json(&[&["kv", "cas", "k", "--new-value", new], expected].concat());
+        let ran = cli.json(&[&["kv", "cas", "swapped", "--new-value", new], expected].concat());
         assert_eq!(ran.stderr, "");
         (ran.code, ran.document())
     };
-    let success = json!({ "status": "success", "key": "k", "is_success": true });
-    let conflict = |actual: &str| json!({ "status": "conflict", "key": "k", "is_success": false, "actual_value": actual });
-    let absent = json!({ "status": "conflict", "key": "k", "is_success": false });
+    let success = json!({ "status": "success", "key": "swapped", "is_success": true });
+    let conflict = |actual: &str| json!({ "status": "conflict", "key": "swapped", "is_success": false, "actual_value": actual });
+    let absent = json!({ "status": "conflict", "key": "swapped", "is_success": false });
     assert_eq!(swap(Some("1"), "2"), (1, absent.clone()));
     assert_eq!(swap(None, "1"), (0, success.clone()));
     assert_eq!(swap(None, "2"), (1, conflict("1")));
     assert_eq!(swap(Some("1"), "2"), (0, success.clone()));
     assert_eq!(swap(Some("1"), "3"), (1, conflict("2")));
     let cad = |expected: &str| {
-        let ran = cli.json(&["kv", "cad", "k", "--expected", expected]);
+        let ran = cli.json(&["kv", "cad", "swapped", "--expected", expected]);
         (ran.code, ran.document())
     };
     assert_eq!(cad("1"), (1, conflict("2")));
     assert_eq!(cad("2"), (0, success));
     assert_eq!(cad("2"), (1, absent));
-    let text = cli.run(&["kv", "cad", "k", "--expected", "2"]);
+    let text = cli.run(&["kv", "cad", "swapped", "--expected", "2"]);
     assert_eq!((text.code, text.text()), (1, "conflict: the key does not exist\n"));
 }
 
@@ -262,7 +269,8 @@ fn a_batch_that_cannot_be_meant_changes_nothing() {
 
 #[test]
 fn the_lifetime_of_a_key_is_shown() {
-    let (_folder, _node, cli) = node();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     assert_eq!(cli.run(&["lease", "grant", "600s", "--id", "7"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "leased", "v", "--lease", "7"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "mortal", "v", "--ttl", "1h"]).code, 0);
@@ -276,10 +284,13 @@ fn the_lifetime_of_a_key_is_shown() {
 
 #[test]
 fn a_key_with_a_time_to_live_goes_by_itself() {
-    let (_folder, _node, cli) = node();
-    assert_eq!(cli.run(&["kv", "set", "k", "v", "--ttl", "200ms"]).code, 0);
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
+    assert_eq!(cli.run(&["kv", "set", "short-lived", "v", "--ttl", "200ms"]).code, 0);
     assert_eq!(cli.run(&["kv", "set", "kept", "v", "--ttl", "1h"]).code, 0);
-    until("the end of the key", || cli.run(&["kv", "get", "k"]).stdout.is_empty().then_some(()));
+    until("the end of the key", || {
+        cli.run(&["kv", "get", "short-lived"]).stdout.is_empty().then_some(())
+    });
     assert_eq!(cli.run(&["kv", "get", "kept"]).text(), "v");
 }
 

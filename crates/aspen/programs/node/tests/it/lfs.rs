@@ -130,7 +130,7 @@ fn round_trip(people: [Person; 2], addresses: [&str; 2], between: impl FnOnce())
 }
 
 #[test]
-#[ignore = "needs git-lfs"]
+#[ignore = "cargo xtask test forge"]
 fn large_files_survive_the_node_that_they_were_pushed_to() {
     let folder = TempDir::new().unwrap();
     let ([first, second, _third], _) = three(&folder);
@@ -140,7 +140,7 @@ fn large_files_survive_the_node_that_they_were_pushed_to() {
 }
 
 #[test]
-#[ignore = "needs git-lfs"]
+#[ignore = "cargo xtask test forge"]
 fn large_files_need_no_setting_behind_tls() {
     let folder = TempDir::new().unwrap();
     let (certificate, key) = certificate(folder.path());

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::cli::Cli;
 use crate::cluster::only;
 use crate::process::{Node, signal, ticket, until};
+use crate::shared;
 use crate::three::formed;
 
 /// Files by which the commands under a lock and the test tell each other how far they are.
@@ -56,8 +57,8 @@ fn holder(cli: &Cli, name: &str) -> Value {
 
 #[test]
 fn scenario_08_all_nodes_share_the_same_counters_locks_and_queues() {
-    let folder = TempDir::new().unwrap();
-    let nodes = formed(&folder);
+    let shared = shared::three();
+    let nodes = &shared.nodes;
     let [a, b, c] = nodes.each_ref().map(|node| Cli::with(&only(node)));
     std::thread::scope(|scope| {
         for cli in [&a, &b, &c] {
@@ -87,18 +88,19 @@ fn scenario_08_all_nodes_share_the_same_counters_locks_and_queues() {
 
 #[test]
 fn commands_from_three_nodes_run_one_after_the_other() {
-    let (folder, files) = (TempDir::new().unwrap(), Files(TempDir::new().unwrap()));
-    let nodes = formed(&folder);
+    let files = Files(TempDir::new().unwrap());
+    let shared = shared::three();
+    let nodes = &shared.nodes;
     // Two commands at the same time would make the same folder.
     let script =
         "mkdir busy || exit 9; echo $ASPEN_FENCING_TOKEN >> tokens; sleep 0.02; rmdir busy; exit 7";
     let script = files.script(script);
     std::thread::scope(|scope| {
-        for node in &nodes {
+        for node in nodes {
             let (cli, script) = (Cli::with(&only(node)), &script);
             scope.spawn(move || {
                 for _ in 0..5 {
-                    let ran = cli.run(&["lock", "acquire", "deploy", "--", "sh", "-c", script]);
+                    let ran = cli.run(&["lock", "acquire", "in-turn", "--", "sh", "-c", script]);
                     assert_eq!((ran.code, &ran.stderr[..]), (7, ""), "the command's exit code");
                 }
             });
@@ -108,7 +110,7 @@ fn commands_from_three_nodes_run_one_after_the_other() {
     let tokens: Vec<u64> = tokens.lines().map(|token| token.parse().unwrap()).collect();
     assert_eq!(tokens.len(), 15);
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-    assert_eq!(holder(&Cli::of(&nodes[0]), "deploy"), Value::Null, "it is released");
+    assert_eq!(holder(&Cli::of(&nodes[0]), "in-turn"), Value::Null, "it is released");
 }
 
 #[test]
@@ -143,8 +145,9 @@ fn a_lock_outlives_the_leader_for_its_holder_and_for_who_waits() {
 /// Suspends the holder of a lock beyond its time to live, while its command runs.
 #[test]
 fn a_holder_that_slept_writes_nothing_over_the_next_one() {
-    let (folder, files) = (TempDir::new().unwrap(), Files(TempDir::new().unwrap()));
-    let nodes = formed(&folder);
+    let files = Files(TempDir::new().unwrap());
+    let shared = shared::three();
+    let nodes = &shared.nodes;
     let cli = Cli::of(&nodes[0]);
     let write = |value: &str, result: &str| {
         let step = format!(r#"{{\"set\":\"version\",\"value\":\"{value}\"}}"#);
@@ -155,12 +158,12 @@ fn a_holder_that_slept_writes_nothing_over_the_next_one() {
     let early = write("early", "early");
     let late = format!("{early}; {}; {}; sleep 600", wait_for("go"), write("late", "late"));
     let sleeper =
-        ["lock", "acquire", "deploy", "--ttl", "1s", "--", "sh", "-c", &files.script(&late)];
+        ["lock", "acquire", "fenced", "--ttl", "1s", "--", "sh", "-c", &files.script(&late)];
     let sleeper = cli.start(&sleeper);
     assert_eq!(files.read("early"), "0\n");
     signal(&sleeper, "STOP");
     let next = files.script(&write("next", "next"));
-    assert_eq!(cli.run(&["lock", "acquire", "deploy", "--", "sh", "-c", &next]).code, 0);
+    assert_eq!(cli.run(&["lock", "acquire", "fenced", "--", "sh", "-c", &next]).code, 0);
     assert_eq!(files.read("next"), "0\n");
     files.write("go");
     assert_eq!(files.read("late"), "1\n", "the fence refuses the write");
@@ -168,13 +171,14 @@ fn a_holder_that_slept_writes_nothing_over_the_next_one() {
     signal(&sleeper, "CONT");
     let (code, stderr) = end(sleeper);
     assert_eq!(code, 128 + 15, "the command is stopped: {stderr}");
-    assert!(stderr.contains("lost the lock deploy"), "{stderr}");
+    assert!(stderr.contains("lost the lock fenced"), "{stderr}");
 }
 
 #[test]
 fn the_next_candidate_leads_when_the_leader_is_asked_to_end() {
-    let (folder, files) = (TempDir::new().unwrap(), Files(TempDir::new().unwrap()));
-    let nodes = formed(&folder);
+    let files = Files(TempDir::new().unwrap());
+    let shared = shared::three();
+    let nodes = &shared.nodes;
     let cli = Cli::of(&nodes[0]);
     let campaign = |name: &str| {
         let script = files.script(&format!("echo $ASPEN_FENCING_TOKEN > {name}; exec sleep 600"));

@@ -27,13 +27,15 @@ mod full_disk;
 mod git;
 mod hooks;
 mod http;
-#[path = "../../../../../testing/install.rs"]
-mod install;
+#[path = "../../../../../testing/installed.rs"]
+mod installed;
 mod job_controls;
 mod job_shares;
 mod job_storm;
 mod jobs;
 mod keys;
+#[path = "../../../../../testing/kill.rs"]
+mod kill;
 mod leases;
 mod lfs;
 mod limits;
@@ -66,6 +68,7 @@ mod sandbox;
 mod seal;
 mod secrets;
 mod setup;
+mod shared;
 mod single;
 mod status;
 mod stolen_key;

@@ -56,6 +56,7 @@ fn slow() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_module_that_attacks_the_compiler_fails_and_the_node_lives() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -84,6 +85,7 @@ fn a_module_that_attacks_the_compiler_fails_and_the_node_lives() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_job_waits_for_a_node_that_cannot_compile_and_runs_during_an_upgrade() {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("program");

@@ -58,9 +58,7 @@ impl User {
     }
 
     fn worker(&self, flags: &str) -> Worker {
-        let lacks_sandbox = !flags.contains("--sandbox") && !crate::sandbox::has_sandbox();
-        let none = if lacks_sandbox { " --sandbox none" } else { "" };
-        Worker(self.cli.start(&self.words(&format!("-q worker start --allow-shell {flags}{none}"))))
+        Worker(self.cli.start(&self.words(&format!("-q worker start --allow-shell {flags}"))))
     }
 
     /// Commits a file, and pushes the current branch.
@@ -133,6 +131,7 @@ fn guarded(folder: &TempDir) -> (Node, Worker) {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_push_runs_stages_that_pass_artifacts_and_hide_secrets() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
@@ -216,6 +215,7 @@ fn deny_blobs_of_runs(node: &Node, user: &User) {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_person_a_newer_commit_a_timeout_and_a_removal_stop_runs() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -251,6 +251,7 @@ fn a_person_a_newer_commit_a_timeout_and_a_removal_stop_runs() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn triggers_choose_commits_and_failures_say_why() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -297,6 +298,7 @@ fn triggers_choose_commits_and_failures_say_why() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_run_survives_its_leader() {
     let folder = TempDir::new().unwrap();
     let ([first, second, _third], _) = three(&folder);
@@ -329,7 +331,7 @@ fn a_run_survives_its_leader() {
 }
 
 #[test]
-#[ignore = "starts more than 500 runs"]
+#[ignore = "cargo xtask test storms"]
 fn unfinished_and_kept_runs_are_bounded() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -353,7 +355,7 @@ fn unfinished_and_kept_runs_are_bounded() {
 }
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "cargo xtask test jobs"]
 fn a_job_of_another_user_gets_and_keeps_only_that_users_files() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);

@@ -68,6 +68,7 @@ pub(crate) fn states(info: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_plugin_is_installed_changed_found_and_removed() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(&folder.path().join("1"), &[]).unwrap();
@@ -135,6 +136,7 @@ fn a_plugin_is_installed_changed_found_and_removed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn a_plugin_answers_and_says_what_it_did() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &[]).unwrap();
@@ -177,6 +179,7 @@ fn a_plugin_answers_and_says_what_it_did() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn more_permissions_wait_for_approval_and_a_version_can_come_back() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(&folder.path().join("1"), &[]).unwrap();
@@ -207,6 +210,7 @@ fn more_permissions_wait_for_approval_and_a_version_can_come_back() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_03_a_node_runs_only_unchanged_plugins_of_trusted_authors() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(&folder.path().join("1"), &["--plugin-signatures", "require"]).unwrap();

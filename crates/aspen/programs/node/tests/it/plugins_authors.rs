@@ -1,8 +1,7 @@
 //! From an empty folder to a plugin that serves, with `cargo aspen-plugin`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::sync::LazyLock;
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -14,13 +13,7 @@ use crate::ran::Ran;
 
 /// Runs `cargo aspen-plugin` in a folder. `target` has its modules and the author's key.
 pub(crate) fn tool(folder: &Path, target: &Path, line: &str) -> Ran {
-    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
-        let node = Path::new(env!("CARGO_BIN_EXE_aspen-node"));
-        let beside = node.with_file_name("cargo-aspen-plugin");
-        let is_built = std::env::var_os("PROGRAMS_ARE_BUILT").is_some() && beside.exists();
-        if is_built { beside } else { cli::build(node, "cargo-aspen-plugin") }
-    });
-    let mut command = Command::new(&*PROGRAM);
+    let mut command = Command::new(cli::beside_node("cargo-aspen-plugin"));
     command.arg("aspen-plugin").args(line.split(' ')).current_dir(folder);
     command.env("CARGO_TARGET_DIR", target).env("XDG_CONFIG_HOME", target);
     let output = command.output().unwrap();
@@ -49,7 +42,7 @@ fn create(cli: &Cli, name: &str, options: &str) {
 }
 
 #[test]
-#[ignore = "compiles four plugins"]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_01_each_template_is_created_checked_built_and_installed() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &[]).unwrap();
@@ -75,7 +68,7 @@ fn scenario_01_each_template_is_created_checked_built_and_installed() {
 }
 
 #[test]
-#[ignore = "compiles a plugin"]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_02_kv_set_and_kv_get_reach_the_plugin_of_their_prefix() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &[]).unwrap();

@@ -23,6 +23,7 @@ fn increment(cli: &Cli) -> Result<u64, String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_05_the_examples_serve_on_all_nodes_and_outlive_the_leader() {
     let folder = TempDir::new().unwrap();
     let nodes = formed(&folder);
@@ -78,6 +79,7 @@ fn scenario_05_the_examples_serve_on_all_nodes_and_outlive_the_leader() {
 }
 
 #[test]
+#[ignore = "cargo xtask test plugins"]
 fn no_request_fails_while_a_plugin_is_replaced() {
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &[]).unwrap();

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::only;
+use crate::installed::installed;
 use crate::plugins::{change, custom, install, module, states};
 use crate::process::{Node, until};
 use crate::three::formed;
@@ -30,7 +31,7 @@ fn alone(folder: &TempDir, options: &[&str]) -> (Node, Cli) {
 }
 
 #[test]
-#[ignore = "compiles a plugin"]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_04_a_plugin_meets_its_permissions_prefixes_and_limits() {
     let folder = TempDir::new().unwrap();
     let (_node, cli) = alone(&folder, &[]);
@@ -68,7 +69,7 @@ fn reload_during_a_request(cli: &Cli) -> Child {
 }
 
 #[test]
-#[ignore = "compiles a plugin"]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_05_a_slow_request_finishes_after_a_reload() {
     let folder = TempDir::new().unwrap();
     let (_node, cli) = alone(&folder, &[]);
@@ -79,7 +80,7 @@ fn scenario_05_a_slow_request_finishes_after_a_reload() {
 }
 
 #[test]
-#[ignore = "waits for 30 s"]
+#[ignore = "cargo xtask test plugins"]
 fn scenario_05_the_end_of_the_drain_ends_an_endless_request() {
     let folder = TempDir::new().unwrap();
     let (_node, cli) = alone(&folder, &["--execution-timeout", "300s"]);
@@ -89,7 +90,7 @@ fn scenario_05_the_end_of_the_drain_ends_an_endless_request() {
 }
 
 #[test]
-#[ignore = "compiles a plugin"]
+#[ignore = "cargo xtask test plugins"]
 fn a_plugin_on_a_follower_uses_services_and_hooks() {
     let folder = TempDir::new().unwrap();
     let nodes = formed(&folder);
@@ -101,7 +102,7 @@ fn a_plugin_on_a_follower_uses_services_and_hooks() {
 }
 
 #[test]
-#[ignore = "compiles a plugin"]
+#[ignore = "cargo xtask test plugins"]
 fn the_documents_of_a_plugin_use_its_shares_at_every_member() {
     let folder = TempDir::new().unwrap();
     let nodes = formed(&folder);
@@ -173,16 +174,10 @@ fn use_hooks(cli: &Cli) {
     assert_eq!(call(cli, "metrics", json!(""))[1]["name"], "try");
 }
 
-fn has_engine() -> bool {
-    crate::install::install("crates/aspen/programs/node/tests/sql-engine").is_some()
-}
-
 #[test]
-#[ignore = "builds the SQL engine"]
+#[ignore = "cargo xtask test plugins-sql"]
 fn sql_shows_a_plugin_its_own_keys_and_nothing_else() {
-    if !has_engine() {
-        return;
-    }
+    installed("debug/net-sql");
     let folder = TempDir::new().unwrap();
     let (_node, cli) = alone(&folder, &[]);
     for key in ["try:a", "try", "try;", "other:a", "__plugin:host-calls:a", "__plugin:other:a"] {
@@ -236,11 +231,9 @@ fn sql_shows_a_plugin_its_own_keys_and_nothing_else() {
 }
 
 #[test]
-#[ignore = "builds the SQL engine and two large plugins"]
+#[ignore = "cargo xtask test plugins-sql"]
 fn scenario_04_secrets_and_automerge_run_as_guests() {
-    if !has_engine() {
-        return;
-    }
+    installed("debug/net-sql");
     let (folder, modules) = (TempDir::new().unwrap(), ["secrets", "automerge_store"].map(module));
     let nodes = formed(&folder);
     let clis = nodes.each_ref().map(|node| Cli::with(&only(node)));

@@ -11,7 +11,6 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::http::{ask, certificate};
-use crate::install::skip;
 use crate::process::{Node, until};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -30,13 +29,11 @@ fn start(folder: &TempDir, more: &[&str]) -> (Node, String) {
     (node, std::fs::read_to_string(root).unwrap().trim().to_owned())
 }
 
-/// Lets this process open as many files as the system allows, if that is enough.
-fn allow_files(needed: u64) -> Option<()> {
+/// Lets this process open as many files as the system allows.
+fn allow_files(needed: u64) {
     let most = getrlimit(Resource::Nofile).maximum;
-    if most.is_some_and(|most| most < needed) {
-        return skip(&format!("it needs {needed} open files; raise `ulimit -Hn`"));
-    }
-    setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).ok()
+    assert!(most.is_none_or(|most| most >= needed), "raise `ulimit -Hn` to {needed}");
+    setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
 }
 
 /// Connections that have sent `bytes`, or as many of them as the node takes.
@@ -88,8 +85,9 @@ fn requests_with_too_many_headers(count: u32) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "cargo xtask test systems"]
 fn strangers_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
-    let Some(()) = allow_files(8_000) else { return };
+    allow_files(8_000);
     let folder = TempDir::new().unwrap();
     let (node, root) = start(&folder, &[]);
     let before = node.peak_memory_mib();
@@ -121,8 +119,9 @@ fn strangers_on_all_ports_hold_128_mib_at_most_and_keep_no_client_out() {
 }
 
 #[test]
+#[ignore = "cargo xtask test systems"]
 fn a_port_keeps_ten_thousand_known_clients() {
-    let Some(()) = allow_files(17_000) else { return };
+    allow_files(17_000);
     let folder = TempDir::new().unwrap();
     let node = Node::start(folder.path(), &["--etcd-port", "0"]).unwrap();
     let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n";

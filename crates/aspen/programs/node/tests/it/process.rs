@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use aspen_api::ClusterTicket;
 use aspen_client::{Client, ClientOptions, read_ticket_file};
 
+use crate::kill::kill;
 use crate::ran::isolated;
 
 /// Time for anything to come about on a busy machine.
@@ -51,22 +52,10 @@ fn share_compiled_modules(folder: &Path) {
 }
 
 /// A UDP port for a node that starts on `folder` for the first time.
-///
-/// A node returns to its port after a restart. A port that the system has chosen could go to any other socket
-/// meanwhile, so these ports are below the system's range.
-fn first_port(folder: &Path) -> Option<u32> {
+fn first_port(folder: &Path) -> Option<String> {
     static STARTED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    if !STARTED.lock().unwrap().insert(folder.to_owned()) || ticket_path(folder).exists() {
-        return None;
-    }
-    let taken = ["udp", "udp6"].map(|kind| fs::read_to_string(format!("/proc/net/{kind}")));
-    let taken: String = taken.into_iter().flatten().collect();
-    // Test programs that run at the same time begin at different ports.
-    let start = std::process::id() % 20 * 1_000;
-    let mut ports =
-        std::iter::repeat_with(|| 12_000 + (start + NEXT.fetch_add(1, Relaxed)) % 20_000);
-    ports.find(|port| !taken.contains(&format!(":{port:04X} ")))
+    let is_first = STARTED.lock().unwrap().insert(folder.to_owned());
+    (is_first && !ticket_path(folder).exists()).then(free_udp_port)
 }
 
 impl Node {
@@ -111,7 +100,7 @@ impl Node {
 
     /// Starts a new node with `init` or `join`, and waits until that has finished.
     pub(crate) fn set_up(folder: &Path, words: &[&str]) -> Self {
-        let (mut command, port) = (program(), first_port(folder).unwrap().to_string());
+        let (mut command, port) = (program(), first_port(folder).unwrap());
         command.args(words).args(["--bind-port", &port, "--data-dir"]).arg(folder);
         command.env("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");
         let node = Self::spawn(command, folder).unwrap();
@@ -121,7 +110,7 @@ impl Node {
     }
 
     fn spawn(mut command: Command, folder: &Path) -> Result<Self, (ExitStatus, String)> {
-        command.envs(first_port(folder).map(|port| ("ASPEN_BIND_PORT", port.to_string())));
+        command.envs(first_port(folder).map(|port| ("ASPEN_BIND_PORT", port)));
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let stderr = BufReader::new(child.stderr.take().unwrap());
         let mut node = Self { child, stderr, folder: folder.to_owned(), log: String::new() };
@@ -192,6 +181,22 @@ impl Node {
         signal(&self.child, name);
     }
 
+    /// Suspends the process while `work` runs, as a snapshot of its machine does. Its files do not change.
+    pub(crate) fn while_suspended(&self, work: impl FnOnce()) {
+        self.signal("STOP");
+        // The signal takes effect later, and in one thread after the other.
+        let is_running = |thread: fs::DirEntry| {
+            let status = fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|status| !status.contains("State:\tT"))
+        };
+        until("the suspension of all threads", || {
+            let threads = fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
+            (!threads.flatten().any(is_running)).then_some(())
+        });
+        work();
+        self.signal("CONT");
+    }
+
     /// Asks the process to stop and returns how it ended, with the rest of its log.
     pub(crate) fn stop(self) -> (ExitStatus, String) {
         signal(&self.child, "TERM");
@@ -210,25 +215,36 @@ impl Drop for Node {
 /// Sends a signal by its name.
 pub(crate) fn signal(child: &Child, name: &str) {
     let pid = child.id().to_string();
-    assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
+    assert!(kill().args([&format!("-{name}"), &pid]).status().unwrap().success());
 }
 
-/// Looks until there is something to see.
+/// Repeats `look` until it returns a value. The pauses between attempts leave the processors to the nodes.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
+    let mut pause = Duration::from_millis(10);
     loop {
         if let Some(seen) = look() {
             return seen;
         }
         assert!(begun.elapsed() < PATIENCE, "{what} did not come about");
-        std::thread::yield_now();
+        std::thread::sleep(pause);
+        pause = (pause * 3 / 2).min(Duration::from_millis(200));
     }
 }
 
-/// A port that is free at present.
+/// A free UDP port that no other test gets.
+///
+/// A port that the system has chosen could go to any other socket before the node binds it, or while the node
+/// restarts. So these ports are below the system's range.
 pub(crate) fn free_udp_port() -> String {
-    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap().port().to_string()
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let taken = ["udp", "udp6"].map(|kind| fs::read_to_string(format!("/proc/net/{kind}")));
+    let taken: String = taken.into_iter().flatten().collect();
+    // Test programs that run at the same time begin at different ports.
+    let start = std::process::id() % 20 * 1_000;
+    let mut ports =
+        std::iter::repeat_with(|| 12_000 + (start + NEXT.fetch_add(1, Relaxed)) % 20_000);
+    ports.find(|port| !taken.contains(&format!(":{port:04X} "))).unwrap().to_string()
 }
 
 /// Where a node leaves its ticket.

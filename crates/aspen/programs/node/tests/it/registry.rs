@@ -2,12 +2,11 @@
 //! registered while they run.
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::only;
-use crate::process::{Node, signal, until};
-use crate::three::formed;
+use crate::process::{signal, until};
+use crate::shared;
 
 fn ids(cli: &Cli, args: &[&str]) -> Vec<Value> {
     let found = cli.json(&[&["service", "discover"], args].concat()).json();
@@ -21,8 +20,8 @@ fn ids(cli: &Cli, args: &[&str]) -> Vec<Value> {
 
 #[test]
 fn scenario_11_instances_of_two_services_are_found_from_every_node() {
-    let folder = TempDir::new().unwrap();
-    let nodes = formed(&folder);
+    let shared = shared::three();
+    let nodes = &shared.nodes;
     let [a, b, c] = nodes.each_ref().map(|node| Cli::with(&only(node)));
     let register = |cli: &Cli, service: &str, address: &str, version: &str| {
         let args = ["service", "register", service, "--address", address, "--version", version];
@@ -54,9 +53,8 @@ fn scenario_11_instances_of_two_services_are_found_from_every_node() {
 
 #[test]
 fn a_server_is_registered_while_it_runs() {
-    let folder = TempDir::new().unwrap();
-    let node = Node::start(folder.path(), &[]).unwrap();
-    let cli = Cli::of(&node);
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let register = |ttl: &'static str, script: &'static str| {
         let args = ["service", "register", "api", "--address", "10.0.0.1:80", "--ttl", ttl];
         cli.start(&[&args[..], &["--", "sh", "-c", script]].concat())

@@ -6,7 +6,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::cli::Cli;
-use crate::install::install;
+use crate::installed::installed;
 use crate::process::Node;
 
 /// A node with the door open, and an access key as variables.
@@ -41,13 +41,14 @@ pub(crate) fn succeeds(command: &mut Command) {
 }
 
 /// The Python that has boto3.
-pub(crate) fn python() -> Option<PathBuf> {
-    Some(install("crates/aspen/systems/s3/server/tests/clients")?.join("s3-clients/bin/python"))
+pub(crate) fn python() -> PathBuf {
+    installed("s3-clients/bin/python")
 }
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn stalled_transfers_hold_bounded_memory_and_keep_no_other_client_out() {
-    let Some(python) = python() else { return };
+    let python = python();
     let folder = TempDir::new().unwrap();
     let (node, url, key) = start(&folder);
     let before = node.peak_memory_mib();
@@ -57,8 +58,9 @@ fn stalled_transfers_hold_bounded_memory_and_keep_no_other_client_out() {
 }
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn boto3_finds_what_it_expects() {
-    let Some(python) = python() else { return };
+    let python = python();
     let folder = TempDir::new().unwrap();
     let (node, url, key) = start(&folder);
     let limits = ["--capability", "read:films/lo", "--capability", "full:films/own/"];
@@ -78,16 +80,18 @@ fn boto3_finds_what_it_expects() {
 }
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn buckets_in_host_names_and_pages_of_other_sites_are_served() {
-    let Some(python) = python() else { return };
+    let python = python();
     let folder = TempDir::new().unwrap();
     let (_node, url, key) = start(&folder);
     succeeds(Command::new(&python).arg(tests().join("addresses.py")).arg(url).envs(key));
 }
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn collections_beside_uploads_lose_no_object() {
-    let Some(python) = python() else { return };
+    let python = python();
     let folder = TempDir::new().unwrap();
     let (node, url, key) = start(&folder);
     let upload = format!(
@@ -105,7 +109,7 @@ for n in range(100): s3.get_object(Bucket='films', Key=str(n))['Body'].read()"
 }
 
 #[test]
-#[ignore = "takes half a minute, and needs rclone and restic"]
+#[ignore = "cargo xtask test s3"]
 fn rclone_and_restic_sync_and_restore() {
     let folder = TempDir::new().unwrap();
     let (_node, url, key) = start(&folder);
@@ -137,8 +141,9 @@ s3 = boto3.client('s3', endpoint_url=sys.argv[1], region_name='us-east-1', confi
 ";
 
 #[test]
+#[ignore = "cargo xtask test s3"]
 fn an_object_whose_contents_are_lost_is_an_error_before_the_answer_begins() {
-    let Some(python) = python() else { return };
+    let python = python();
     let folder = TempDir::new().unwrap();
     let (_node, url, key) = start(&folder);
     let run = |program: &str| {

@@ -14,7 +14,6 @@ use tempfile::TempDir;
 
 use crate::cli::{Cli, program};
 use crate::cluster::start;
-use crate::install::install;
 use crate::jobs::{Worker, processes_with, script, words};
 use crate::process::{Node, ticket, until};
 use crate::ran::{Ran, isolated};
@@ -24,11 +23,6 @@ const OTHER_USER: u32 = 1;
 /// The loopback address of the worker's machine, as a virtual machine sees it.
 const HOST_OF_GUEST: &str = "10.0.2.2";
 const LIMITS: &str = "--slots 2 --max-memory 64MiB --max-disk 8MiB --max-processes 30";
-
-/// Whether this machine has a sandbox.
-pub(crate) fn has_sandbox() -> bool {
-    install("crates/aspen/programs/node/tests/bwrap").is_some()
-}
 
 fn is_root() -> bool {
     Command::new("id").arg("-u").output().unwrap().stdout == b"0\n"
@@ -141,25 +135,23 @@ fn attack(user: Option<u32>, kind: &str) {
 }
 
 #[test]
-fn a_hostile_job_fails_alone() {
-    if has_sandbox() {
-        attack(None, "");
-    }
+#[ignore = "cargo xtask test jobs"]
+fn a_hostile_job_fails_alone_under_bubblewrap() {
+    attack(None, "");
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_hostile_job_fails_alone_under_an_ordinary_user() {
     // Without root, the other test does this.
-    if is_root() && has_sandbox() {
+    if is_root() {
         attack(Some(OTHER_USER), "");
     }
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn forks_share_their_memory_and_a_folder_on_a_disk_has_a_limit() {
-    if !has_sandbox() {
-        return;
-    }
     let (folder, open) = (TempDir::new().unwrap(), open_folder());
     let node = start(&folder, "1", &[]);
     let (cli, jobs) = (Cli::of(&node), open.path().join("jobs"));
@@ -190,10 +182,9 @@ fn tiny_system(root: &Path) {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_job_gets_an_image_the_network_and_mounts_as_the_worker_allows() {
-    if has_sandbox() {
-        use_image_network_and_mounts("", "127.0.0.1");
-    }
+    use_image_network_and_mounts("", "127.0.0.1");
 }
 
 fn use_image_network_and_mounts(kind: &str, host: &str) {
@@ -237,6 +228,7 @@ fn use_image_network_and_mounts(kind: &str, host: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_worker_refuses_to_start_without_a_sandbox_or_with_a_token_in_view() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -269,6 +261,7 @@ fn a_worker_refuses_to_start_without_a_sandbox_or_with_a_token_in_view() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_keeper_that_does_not_react_is_killed_with_its_job() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -279,12 +272,12 @@ fn a_keeper_that_does_not_react_is_killed_with_its_job() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_job_ends_when_its_worker_and_its_keeper_are_killed() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
     let (cli, open) = (Cli::of(&node), open_folder());
-    let sandboxes = ["none"].into_iter().chain(has_sandbox().then_some("bwrap"));
-    for (number, sandbox) in sandboxes.enumerate() {
+    for (number, sandbox) in ["none", "bwrap"].into_iter().enumerate() {
         let flags = format!("--sandbox {sandbox} --pool p{number}");
         let (worker, _) = worker(&node, open.path(), None, &flags);
         let time = format!("600.{}{number}", worker.0.id());

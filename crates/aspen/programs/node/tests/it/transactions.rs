@@ -5,6 +5,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::process::Node;
+use crate::shared;
 
 fn node() -> (TempDir, Node, Cli) {
     let folder = TempDir::new().unwrap();
@@ -19,56 +20,59 @@ fn get(cli: &Cli, key: &str) -> Value {
 
 #[test]
 fn a_swap_sets_the_lifetime_with_the_value_or_nothing() {
-    let (_folder, _node, cli) = node();
-    assert_eq!(cli.run(&["lease", "grant", "600s", "--id", "7"]).code, 0);
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
+    assert_eq!(cli.run(&["lease", "grant", "600s", "--id", "17"]).code, 0);
     let swap = |args: &[&str]| {
-        let ran = cli.json(&[&["kv", "cas", "k"], args].concat());
+        let ran = cli.json(&[&["kv", "cas", "timed"], args].concat());
         assert_eq!(ran.stderr, "");
         (ran.code, ran.document())
     };
-    let success = json!({ "status": "success", "key": "k", "is_success": true });
-    let conflict = |actual: &str| json!({ "status": "conflict", "key": "k", "is_success": false, "actual_value": actual });
-    assert_eq!(swap(&["--new-value", "1", "--lease", "7"]), (0, success.clone()));
-    assert_eq!(get(&cli, "k")["lease_id"], 7);
-    assert_eq!(swap(&["--new-value", "2", "--lease", "7"]), (1, conflict("1")));
+    let success = json!({ "status": "success", "key": "timed", "is_success": true });
+    let conflict = |actual: &str| json!({ "status": "conflict", "key": "timed", "is_success": false, "actual_value": actual });
+    assert_eq!(swap(&["--new-value", "1", "--lease", "17"]), (0, success.clone()));
+    assert_eq!(get(&cli, "timed")["lease_id"], 17);
+    assert_eq!(swap(&["--new-value", "2", "--lease", "17"]), (1, conflict("1")));
     let wrong = ["--expected", "0", "--new-value", "2", "--ttl", "1h"];
     assert_eq!(swap(&wrong), (1, conflict("1")));
-    assert_eq!(get(&cli, "k")["version"], 1, "a conflict changes nothing");
+    assert_eq!(get(&cli, "timed")["version"], 1, "a conflict changes nothing");
     let right = ["--expected", "1", "--new-value", "2", "--ttl", "1h"];
     assert_eq!(swap(&right), (0, success.clone()));
-    let now = get(&cli, "k");
+    let now = get(&cli, "timed");
     assert!(now["expires_at_ms"].is_u64() && now.get("lease_id").is_none(), "{now}");
     assert_eq!(swap(&["--expected", "2", "--new-value", "3"]), (0, success));
-    assert_eq!(get(&cli, "k").get("expires_at_ms"), None, "it lives forever again");
+    assert_eq!(get(&cli, "timed").get("expires_at_ms"), None, "it lives forever again");
     let orphan = cli.json(&["kv", "cas", "new", "--new-value", "v", "--lease", "8"]);
     assert_eq!(orphan.refusal(), (3, "NOT_FOUND".into()));
     let absent =
-        cli.json(&["kv", "cas", "new", "--expected", "x", "--new-value", "v", "--lease", "7"]);
+        cli.json(&["kv", "cas", "new", "--expected", "x", "--new-value", "v", "--lease", "17"]);
     let expected = json!({ "status": "conflict", "key": "new", "is_success": false });
     assert_eq!((absent.code, absent.document()), (1, expected));
 }
 
 #[test]
 fn a_swap_takes_any_bytes_from_files_and_standard_input() {
-    let (folder, _node, cli) = node();
+    let folder = TempDir::new().unwrap();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let (old, new) = (folder.path().join("old"), folder.path().join("new"));
     let (bytes, largest) = (vec![0xff, 0, 10], vec![7; aspen_api::limits::MAX_VALUE_BYTES]);
     std::fs::write(&old, &bytes).unwrap();
     std::fs::write(&new, &largest).unwrap();
     let (old, new) = (old.to_str().unwrap(), new.to_str().unwrap());
-    assert_eq!(cli.run_with(&["kv", "cas", "k", "--file", "-"], &bytes).code, 0);
-    assert_eq!(cli.run(&["kv", "get", "k"]).stdout, bytes);
-    assert_eq!(cli.run(&["kv", "cas", "k", "--expected-file", old, "--file", new]).code, 0);
-    assert_eq!(cli.run(&["kv", "get", "k"]).stdout, largest);
+    assert_eq!(cli.run_with(&["kv", "cas", "bytes", "--file", "-"], &bytes).code, 0);
+    assert_eq!(cli.run(&["kv", "get", "bytes"]).stdout, bytes);
+    assert_eq!(cli.run(&["kv", "cas", "bytes", "--expected-file", old, "--file", new]).code, 0);
+    assert_eq!(cli.run(&["kv", "get", "bytes"]).stdout, largest);
     // The actual value of a conflict may be as large as any, with a lifetime too.
-    let conflict = cli.json(&["kv", "cas", "k", "--new-value", "v", "--ttl", "1h"]);
+    let conflict = cli.json(&["kv", "cas", "bytes", "--new-value", "v", "--ttl", "1h"]);
     let actual = conflict.document()["actual_value"].as_str().map(str::len);
     assert_eq!((conflict.code, actual), (1, Some(largest.len())));
-    assert_eq!(cli.run(&["kv", "cad", "k", "--expected-file", old]).code, 1);
-    assert_eq!(cli.run(&["kv", "cad", "k", "--expected-file", new]).code, 0);
-    let missing = cli.json(&["kv", "cas", "k", "--file", "/nonexistent/value"]);
+    assert_eq!(cli.run(&["kv", "cad", "bytes", "--expected-file", old]).code, 1);
+    assert_eq!(cli.run(&["kv", "cad", "bytes", "--expected-file", new]).code, 0);
+    let missing = cli.json(&["kv", "cas", "bytes", "--file", "/nonexistent/value"]);
     assert_eq!(missing.refusal(), (2, "USAGE".into()));
-    assert_eq!(cli.run(&["kv", "get", "k"]).code, 3);
+    assert_eq!(cli.run(&["kv", "get", "bytes"]).code, 3);
 }
 
 const MOVE: &str = r#"{
@@ -80,7 +84,9 @@ const MOVE: &str = r#"{
 
 #[test]
 fn a_transaction_changes_several_keys_if_its_conditions_hold_and_says_what_it_did() {
-    let (folder, _node, cli) = node();
+    let folder = TempDir::new().unwrap();
+    let shared = shared::single();
+    let cli = Cli::of(&shared.nodes[0]);
     let path = folder.path().join("move.json");
     std::fs::write(&path, MOVE).unwrap();
     assert_eq!(cli.run(&["kv", "set", "from", "v"]).code, 0);

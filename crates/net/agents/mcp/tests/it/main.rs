@@ -2,8 +2,8 @@
 
 mod counts;
 mod http;
-#[path = "../../../../../testing/install.rs"]
-mod install;
+#[path = "../../../../../testing/installed.rs"]
+mod installed;
 mod official;
 mod revisions;
 mod stdio;

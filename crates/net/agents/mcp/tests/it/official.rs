@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::install::install;
+use crate::installed::installed;
 use crate::support::program;
 
 /// Runs a script of `tests/official` with a program from the folder of the clients.
 fn run(interpreter: &str, script: &str) {
-    let Some(target) = install("crates/net/agents/mcp/tests/clients") else { return };
-    let (here, clients) = (Path::new(env!("CARGO_MANIFEST_DIR")), target.join("clients"));
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let clients = installed("clients");
     let interpreter =
         if interpreter == "node" { PathBuf::from(interpreter) } else { clients.join(interpreter) };
     let script = here.join("tests/official").join(script);

@@ -3,8 +3,8 @@
 mod events;
 mod functions;
 mod ids;
-#[path = "../../../../../testing/install.rs"]
-mod install;
+#[path = "../../../../../testing/installed.rs"]
+mod installed;
 mod providers;
 mod schemas;
 mod typegen;

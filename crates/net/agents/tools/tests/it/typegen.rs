@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
 use futures_util::FutureExt;
@@ -10,6 +9,7 @@ use net_tools::typegen::{BadSnapshot, Change, Language, Snapshot, diff, generate
 use net_tools::{ToolDescriptor, ToolId, ToolParts};
 use serde_json::{Value, json};
 
+use crate::installed::installed;
 use crate::{assert_golden, parts, weather};
 
 #[path = "../golden/rust/mod.rs"]
@@ -197,15 +197,6 @@ fn generated_rust_calls_a_tool() {
     assert_eq!(result.expect("it is a result").degrees, 21.5);
 }
 
-/// A program that `crates/net/agents/mcp/tests/clients` installs.
-fn installed(program: &str) -> Option<PathBuf> {
-    Some(
-        crate::install::install("crates/net/agents/mcp/tests/clients")?
-            .join("clients")
-            .join(program),
-    )
-}
-
 /// Writes the files of a language, and a program that uses them.
 fn folder(language: Language, program: &str, text: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("there is a folder");
@@ -227,9 +218,7 @@ fn succeeds(command: &mut Command) {
 
 #[test]
 fn the_compiler_of_typescript_takes_its_types() {
-    let Some(tsc) = installed("node_modules/.bin/tsc") else {
-        return;
-    };
+    let tsc = installed("clients/node_modules/.bin/tsc");
     let program = "
 import { acme_weather_now as weather, type ToolCaller } from \"./tools/index.js\";
 const caller: ToolCaller = { callTool: async (id, args) => ({ degrees: 1, id, args }) };
@@ -250,9 +239,7 @@ await weather.callAcmeWeatherNow(caller, { place: { city: \"Ulm\" }, unit: \"ran
 
 #[test]
 fn pydantic_takes_its_models() {
-    let Some(python) = installed("old/bin/python") else {
-        return;
-    };
+    let python = installed("clients/old/bin/python");
     let program = "
 import asyncio, warnings
 warnings.simplefilter('error')

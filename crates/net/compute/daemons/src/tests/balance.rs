@@ -107,7 +107,7 @@ async fn five_nodes_even_their_load() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test mesh-storms"]
 async fn fifty_nodes_even_their_load() {
     run(50, 500).await;
 }

@@ -195,7 +195,7 @@ async fn every_event_is_counted_once_whatever_happens() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test mesh-storms"]
 async fn every_event_is_counted_once_with_many_seeds() {
     for seed in (8..30).chain(1_000..1_200) {
         run(seed).await;

@@ -41,7 +41,7 @@ pub(super) async fn settle(shared: &Arc<Shared>, daemons: usize) -> BTreeMap<Str
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test mesh-storms"]
 async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     let shared = Shared::new(11);
     lock(&shared.liars).extend(LIARS);

@@ -44,7 +44,7 @@ async fn one_replica_handles_each_event_while_their_number_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test mesh-storms"]
 async fn one_replica_handles_each_event_with_many_seeds() {
     change_numbers(300).await;
 }

@@ -49,7 +49,7 @@ fn events_are_counted_across_a_restart() {
 }
 
 #[test]
-#[ignore = "needs a compiler for WebAssembly, and a minute; examples/guests/build says how to get one"]
+#[ignore = "cargo xtask test plugins"]
 fn a_daemon_in_rust_does_the_same() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../..");
     let built = Command::new(root.join("examples/guests/build")).arg("counter").output().unwrap();

@@ -29,27 +29,27 @@ async fn command(server: &Server, words: &[&str]) {
 
 #[tokio::test]
 async fn a_retried_batch_is_stored_once() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     scenarios::a_retried_batch_is_stored_once([adapter(&server), adapter(&server)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_event_is_lost_or_doubled_by_crashes() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     scenarios::no_event_is_lost_or_doubled_by_crashes(server, adapter).await;
 }
 
 #[tokio::test]
 async fn a_silent_server_is_given_up() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     scenarios::a_silent_server_is_given_up(server, adapter).await;
 }
 
 #[tokio::test]
 async fn lost_data_stops_the_shard() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     let accept = || adapter.accept_loss().unwrap();
     scenarios::lost_data_stops_the_shard(server, adapter.clone(), accept).await;
@@ -57,7 +57,7 @@ async fn lost_data_stops_the_shard() {
 
 #[tokio::test]
 async fn a_loss_is_found_out_after_a_restart() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let folder = tempfile::tempdir().unwrap();
     let known = Some(folder.path().join("known.json"));
     let options = RedisOptions { known, ..options(&server) };
@@ -67,14 +67,14 @@ async fn a_loss_is_found_out_after_a_restart() {
 
 #[tokio::test]
 async fn trimmed_events_are_counted() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let options = RedisOptions { max_events: Some(1_000), ..options(&server) };
     scenarios::trimmed_events_are_counted(Arc::new(RedisAdapter::new(options))).await;
 }
 
 #[tokio::test]
 async fn a_stream_that_is_deleted_under_a_live_connection_is_not_made_again() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     adapter.init().await.unwrap();
     adapter.on_batch(batch(7, 0, 10)).await.unwrap();
@@ -87,7 +87,7 @@ async fn a_stream_that_is_deleted_under_a_live_connection_is_not_made_again() {
 
 #[tokio::test]
 async fn a_server_that_refuses_writes_is_transient_and_looked_up_again() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     adapter.init().await.unwrap();
     adapter.on_batch(batch(7, 0, 10)).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_server_that_refuses_writes_is_transient_and_looked_up_again() {
 
 #[tokio::test]
 async fn events_count_as_safe_on_disk_only_where_the_server_syncs() {
-    let Some(server) = Server::start(Kind::Redis) else { return };
+    let server = Server::start(Kind::Redis);
     let adapter = adapter(&server);
     adapter.init().await.unwrap();
     assert_eq!(adapter.ack(), Ack::Disk);

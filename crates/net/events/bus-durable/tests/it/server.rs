@@ -7,6 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::installed::installed;
+
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Nats,
@@ -22,15 +24,15 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server. None, and a line that says why, if it cannot be installed.
-    pub(crate) fn start(kind: Kind) -> Option<Self> {
-        let program = find(kind)?;
+    /// Starts a server.
+    pub(crate) fn start(kind: Kind) -> Self {
+        let program = find(kind);
         let folder = tempfile::tempdir().unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = free.local_addr().unwrap().port();
         drop(free);
         let child = run(kind, &program, &folder, port);
-        Some(Self { kind, program, folder, port, child })
+        Self { kind, program, folder, port, child }
     }
 
     pub(crate) fn address(&self) -> String {
@@ -54,7 +56,7 @@ impl Server {
         assert!(Command::new("kill").args([signal, &process]).status().unwrap().success());
         // The signal reaches one thread after the other.
         while is_frozen && !self.stands_still() {
-            std::thread::yield_now();
+            std::thread::sleep(std::time::Duration::from_millis(10));
         }
     }
 
@@ -89,20 +91,12 @@ impl Drop for Server {
     }
 }
 
-fn program_name(kind: Kind) -> &'static str {
+/// The program, where `tests/servers` installs it.
+fn find(kind: Kind) -> PathBuf {
     match kind {
-        Kind::Nats => "nats-server",
-        Kind::Redis => "redis-server",
+        Kind::Nats => installed("servers/bin/nats-server"),
+        Kind::Redis => PathBuf::from("redis-server"),
     }
-}
-
-/// The program in the target folder, where `tests/servers` puts it, or on the path.
-fn find(kind: Kind) -> Option<PathBuf> {
-    let target = crate::install::install("crates/net/events/bus-durable/tests/servers")?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::iter::once(target.join("servers/bin")).chain(std::env::split_paths(&path));
-    let program = folders.map(|folder| folder.join(program_name(kind))).find(|file| file.is_file());
-    Some(program.expect("the script has installed it"))
 }
 
 /// Starts the program and waits for the line that says that it is ready.

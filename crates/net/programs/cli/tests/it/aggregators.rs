@@ -8,21 +8,10 @@ use serde_json::{Value, json};
 
 use crate::program::{Killed, Running, answer, run, until};
 
-/// The program of another package, which Cargo builds only when the whole workspace is tested.
+/// The program of another package, which `cargo test` builds too.
 fn program() -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_net-mesh")).with_file_name("net-aggregator-daemon");
-    if std::env::var_os("PROGRAMS_ARE_BUILT").is_none() || !program.exists() {
-        let profile = if cfg!(debug_assertions) { "test" } else { "release" };
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--offline", "--package", "net-aggregator", "--profile", profile]);
-        // Build scripts that watch these variables would run again.
-        let is_of_test =
-            |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-        for name in std::env::vars().map(|(name, _)| name).filter(is_of_test) {
-            cargo.env_remove(name);
-        }
-        assert!(cargo.status().unwrap().success());
-    }
+    assert!(program.exists(), "{} is missing. Run `cargo build` first", program.display());
     program
 }
 

@@ -31,6 +31,7 @@ pub(crate) fn name_of(folder: &Path, node: &Value) -> usize {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_node_reads_no_module_that_is_too_large() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -61,6 +62,7 @@ fn a_node_reads_no_module_that_is_too_large() {
 /// No event is lost or doubled while a daemon moves, is updated, stops, and loses its
 /// host.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_26_a_daemon_counts_on_wherever_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -115,6 +117,7 @@ fn scenario_26_a_daemon_counts_on_wherever_it_is() {
 
 /// The daemons of a node move away before it is repaired.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_29_a_drained_node_has_no_daemons() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -7,7 +7,7 @@ use crate::forks::{ask, totals};
 use crate::program::{Running, answer, run, until, wait_until_healthy};
 use crate::terminal::Terminal;
 
-fn open(folder: &Path, node: &str) -> Option<Terminal> {
+fn open(folder: &Path, node: &str) -> Terminal {
     let program = env!("CARGO_BIN_EXE_net-mesh");
     let line = format!("{program} --config-dir {} --node {node} deck", folder.display());
     Terminal::open(folder, &line)
@@ -15,6 +15,7 @@ fn open(folder: &Path, node: &str) -> Option<Terminal> {
 
 /// The node of an open page dies, and the deck tells what that means.
 #[test]
+#[ignore = "cargo xtask test deck"]
 fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -32,7 +33,7 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
         (&serde_json::json!([]), &"running".into())
     );
 
-    let Some(terminal) = open(folder, "0") else { return };
+    let terminal = open(folder, "0");
     terminal.shows(&["no failures · 3 nodes · 1 daemon: 1 running"]);
     terminal.press(&["2", "Enter"]);
     terminal.shows(&["Daemon counter", "clicks from event 3", "totals from event 3"]);
@@ -56,6 +57,7 @@ fn scenario_31_the_deck_shows_a_node_that_dies_while_its_page_is_open() {
 }
 
 #[test]
+#[ignore = "cargo xtask test deck"]
 fn without_a_terminal_the_deck_says_what_to_use() {
     let folder = tempfile::tempdir().unwrap();
     let _node = Running::start(folder.path(), "default", None);
@@ -75,7 +77,7 @@ fn operate(terminal: &Terminal, keys: &[&str], preview: &str) {
 }
 
 #[test]
-#[ignore = "starts nine nodes: .ci/nightly runs it"]
+#[ignore = "cargo xtask test deck"]
 fn scenario_31_keys_stop_move_drain_and_scale_on_nine_nodes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -86,7 +88,7 @@ fn scenario_31_keys_stop_move_drain_and_scale_on_nine_nodes() {
     ask(folder, "--node 0 daemon run COUNTER --input clicks --output totals");
     wait_until_healthy(folder, &["--node", "0"]);
     let status = || ask(folder, "--node 0 daemon status counter");
-    let Some(terminal) = open(folder, "0") else { return };
+    let terminal = open(folder, "0");
     terminal.shows(&["9 nodes ·", "CPU", "MEMORY"]);
     terminal.press(&["6"]);
     let map = terminal.shows(&["Round trips in ms"]);

@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use serde_json::{Value, json};
 
+use crate::kill::kill;
 use crate::program::{Running, answer, command, run, until};
 
 fn start(folder: &Path, args: &[&str]) -> Child {
@@ -56,7 +57,7 @@ fn a_subscriber_ends_with_its_reader_and_a_publisher_that_is_stopped_says_what_i
     BufReader::new(reader.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
     lines.write_all(b"second\n").unwrap();
     assert!(reader.wait().unwrap().success());
-    let kill = Command::new("kill").arg(writer.id().to_string()).status().unwrap();
+    let kill = kill().arg(writer.id().to_string()).status().unwrap();
     assert!(kill.success());
     let output = writer.wait_with_output().unwrap();
     assert!(output.status.success());
@@ -81,7 +82,7 @@ fn a_subscriber_that_is_stopped_has_written_all_that_it_acknowledged() {
         (&published["published"], &published["unacknowledged"]),
         (&json!(EVENTS), &json!(0))
     );
-    assert!(Command::new("kill").arg(reader.id().to_string()).status().unwrap().success());
+    assert!(kill().arg(reader.id().to_string()).status().unwrap().success());
     assert!(reader.wait().unwrap().success());
     assert_eq!(std::fs::read_to_string(&written).unwrap().lines().count(), EVENTS);
 }
@@ -109,7 +110,7 @@ fn a_publisher_that_is_stopped_while_it_waits_leaves_the_mesh() {
     let _node = Running::start(folder, "default", None);
     let writer = start(folder, &["pub", "x", "1", "--wait", "1h"]);
     until(folder, &["graph"], |found| found.as_array().unwrap().len() == 2);
-    assert!(Command::new("kill").arg(writer.id().to_string()).status().unwrap().success());
+    assert!(kill().arg(writer.id().to_string()).status().unwrap().success());
     assert_eq!(writer.wait_with_output().unwrap().status.code(), Some(1));
     assert_eq!(answer(folder, &["graph"]).as_array().unwrap().len(), 1);
 }

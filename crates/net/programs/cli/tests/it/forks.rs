@@ -43,6 +43,7 @@ pub(crate) fn frail(folder: &Path) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_27_a_fork_has_the_past_of_its_parent_and_a_future_of_its_own() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -77,6 +78,7 @@ fn scenario_27_a_fork_has_the_past_of_its_parent_and_a_future_of_its_own() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn an_operator_skips_only_the_event_of_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -97,6 +99,7 @@ fn an_operator_skips_only_the_event_of_a_crash() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn one_replica_gets_all_events_of_a_key() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -114,6 +117,7 @@ fn one_replica_gets_all_events_of_a_key() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_crashing_replica_shows_in_its_group_moves_and_keeps_its_pin() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

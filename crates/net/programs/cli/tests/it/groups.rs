@@ -9,6 +9,7 @@ use crate::program::{answer, drain_when_allowed, run, until};
 
 /// Each event goes to one replica, also after their number has changed.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_27_replicas_share_the_events() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -72,6 +73,7 @@ fn refused(folder: &Path, line: &str, reason: &str) {
 
 /// A replica's last place in the output log is far behind, and trimmed.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_replica_that_returns_loses_no_output() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -94,6 +96,7 @@ fn a_replica_that_returns_loses_no_output() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_group_changes_only_as_a_whole() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -118,6 +121,7 @@ fn a_group_changes_only_as_a_whole() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_drain_ends_standbys_and_obeys_a_freeze() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -136,6 +140,7 @@ fn a_drain_ends_standbys_and_obeys_a_freeze() {
 
 /// The active node is killed, and a standby continues with every event.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_27_a_standby_continues_when_the_host_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -132,6 +132,7 @@ fn two_meshes_that_meet_keep_the_events_of_both() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn one_command_recovers_all_logs_and_their_readers_continue() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -14,6 +14,8 @@ mod deck;
 mod events;
 mod forks;
 mod groups;
+#[path = "../../../../../testing/kill.rs"]
+mod kill;
 mod logs;
 mod mesh;
 mod operators;
@@ -23,8 +25,6 @@ mod program;
 mod reservations;
 mod services;
 // One terminal for the tests of both crates.
-#[path = "../../../../../testing/install.rs"]
-mod install;
 #[path = "../../../deck/tests/it/terminal.rs"]
 mod terminal;
 mod tools;

@@ -31,12 +31,11 @@ fn nodes_find_each_other_and_are_measured_also_through_a_third() {
 }
 
 #[test]
+#[ignore = "cargo xtask test networks"]
 fn nodes_on_one_network_find_each_other_untold() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    if !takes_multicast() {
-        return crate::install::skip("no network of this machine takes multicast").unwrap_or(());
-    }
+    assert!(takes_multicast(), "no network of this machine takes multicast");
     let _first = Running::start_at(folder, "first", "0.0.0.0:0", None);
     let _second = Running::start_at(folder, "second", "0.0.0.0:0", None);
     let knows_both = |found: &serde_json::Value| found.as_array().unwrap().len() == 2;

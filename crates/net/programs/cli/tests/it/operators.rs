@@ -188,6 +188,7 @@ fn replicas_of_a_node_in_maintenance_are_not_replaced_before_the_deadline() {
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn system_logs_refuse_removal_trimming_and_junk() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -219,6 +220,7 @@ fn system_logs_refuse_removal_trimming_and_junk() {
 
 /// A freeze stops changes, also through a node that has just started.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_freeze_stops_changes_through_every_node() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -268,6 +270,7 @@ fn a_freeze_stops_changes_through_every_node() {
 
 /// A maintenance fails with its reason.
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn scenario_28_a_maintenance_says_what_cannot_leave_and_only_what_is_known() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

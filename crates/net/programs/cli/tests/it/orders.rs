@@ -13,6 +13,7 @@ fn status(folder: &Path, daemon: &str, is_right: impl Fn(&Value) -> bool) -> Val
 }
 
 #[test]
+#[ignore = "cargo xtask test daemons"]
 fn a_restart_has_a_preview_signatures_and_audit_lines_and_happens_once() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -65,7 +66,7 @@ fn a_restart_has_a_preview_signatures_and_audit_lines_and_happens_once() {
 }
 
 #[test]
-#[ignore = "takes a minute: .ci/nightly runs it"]
+#[ignore = "cargo xtask test mesh-storms"]
 fn replicas_leave_a_node_and_only_force_makes_them_fewer() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -88,7 +89,7 @@ fn replicas_leave_a_node_and_only_force_makes_them_fewer() {
 }
 
 #[test]
-#[ignore = "takes a minute: .ci/nightly runs it"]
+#[ignore = "cargo xtask test mesh-storms"]
 fn scenario_28_a_crash_loop_stops_and_a_failed_node_is_avoided_until_an_operator_ends_that() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -8,7 +8,7 @@ use crate::forks::{ask, totals};
 use crate::program::{Running, wait_until_healthy};
 
 #[test]
-#[ignore = "takes minutes: .ci/nightly runs it"]
+#[ignore = "cargo xtask test mesh-storms"]
 fn new_nodes_get_daemons_under_load_although_one_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::kill::kill;
+
 /// A command on `folder`, with results as JSON. The node `1` has another version if the tests are about that.
 pub(crate) fn command(folder: &Path, args: &[&str]) -> Command {
     let is_first = args.contains(&"1") && args.contains(&"start");
@@ -134,7 +136,7 @@ impl Running {
     /// Sends its process a signal and waits for the end; returns the exit code.
     pub(crate) fn end(mut self, signal: &str) -> Option<i32> {
         let pid = self.pid().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        assert!(kill().args([signal, &pid]).status().unwrap().success());
         self.child.0.wait().unwrap().code()
     }
 

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use net_mesh_tools::{OfferedTools, offer_tools};
@@ -15,6 +15,7 @@ use net_tools::{LocalTools, tool};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
+use crate::kill::kill;
 use crate::program::{Killed, Running, answer, command, get, run, until};
 use crate::services::join;
 
@@ -158,7 +159,7 @@ async fn a_signal_stops_a_tool_at_its_node_and_is_no_success() {
     let mut call = command(folder, &["tool", "call", "rest"]).spawn().unwrap();
     RESTS.notified().await;
     let pid = call.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+    assert!(kill().args(["-TERM", &pid]).status().unwrap().success());
     WAS_STOPPED.notified().await;
     assert_eq!(call.wait().unwrap().code(), Some(1));
 }

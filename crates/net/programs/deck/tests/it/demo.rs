@@ -51,7 +51,7 @@ impl Source for Demo {
 }
 
 #[tokio::test]
-#[ignore = "needs a terminal; add --nocapture"]
+#[ignore = "not a test: needs a terminal; add --nocapture"]
 async fn demo() {
     if !stdout().is_terminal() {
         return;
@@ -65,7 +65,7 @@ fn a_terminal_shows_500_daemons_and_is_as_before_afterwards() {
     let program = std::env::current_exe().unwrap();
     let line =
         format!("echo before; {} --exact demo::demo --ignored --nocapture", program.display());
-    let Some(terminal) = Terminal::open(folder.path(), &line) else { return };
+    let terminal = Terminal::open(folder.path(), &line);
     terminal.shows(&["[1 Nodes]", "> "]);
     terminal.press(&["2"]);
     terminal.shows(&["[2 Daemons]", "1/504 and 2,700 more"]);

@@ -4,8 +4,6 @@
 
 mod demo;
 mod fixtures;
-#[path = "../../../../../testing/install.rs"]
-mod install;
 mod keys;
 mod screens;
 mod terminal;

@@ -18,18 +18,18 @@ impl Drop for Terminal {
 
 impl Terminal {
     /// Runs a line of the shell in a terminal of 80 columns and 24 lines. When it has ended, the screen says
-    /// `it ended with` and the exit code. `None` if the test is skipped.
-    pub(crate) fn open(folder: &Path, line: &str) -> Option<Self> {
-        crate::install::install("crates/net/programs/deck/tests/tmux")?;
+    /// `it ended with` and the exit code.
+    pub(crate) fn open(folder: &Path, line: &str) -> Self {
         let terminal = Self(folder.join("tmux"));
         let line = format!("{line}; echo it ended with $?; read end");
         terminal.tmux(&["-f", "/dev/null", "new-session", "-d", "-x", "80", "-y", "24", &line]);
-        Some(terminal)
+        terminal
     }
 
     fn tmux(&self, args: &[&str]) -> String {
         let mut command = Command::new("tmux");
-        let ran = command.arg("-u").arg("-S").arg(&self.0).args(args).output().unwrap();
+        let ran = command.arg("-u").arg("-S").arg(&self.0).args(args).output();
+        let ran = ran.expect("tmux is missing. `cargo xtask test deck` installs it");
         String::from_utf8_lossy(&ran.stdout).into_owned()
     }
 

@@ -120,7 +120,7 @@ fn any_two_packets_of_a_conversation_may_be_lost() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test seeds"]
 fn any_two_packets_of_two_hundred_may_be_lost() {
     lose_each(165, 200);
 }

@@ -82,7 +82,7 @@ async fn scenario_20_a_large_transfer_survives_the_loss_of_each_tenth_packet() {
 }
 
 #[tokio::test]
-#[ignore = "waits for the timeout of a session: .ci/nightly runs it"]
+#[ignore = "cargo xtask test soak"]
 async fn scenario_20_both_ends_give_up_a_stream_whose_path_is_gone() {
     let (sender, receiver) = (node(1, "mesh"), node(2, "mesh"));
     let mut streams = receiver.listen(TRANSFER).unwrap();

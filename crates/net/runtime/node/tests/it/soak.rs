@@ -44,7 +44,7 @@ async fn call(node: MeshNode, peer: NodeId, number: u64) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "takes five minutes"]
+#[ignore = "cargo xtask test soak"]
 async fn five_minutes_of_calls_leave_the_memory_of_two_processes_as_it_was() {
     let (other, addr) = start();
     let a = node(1, "mesh");

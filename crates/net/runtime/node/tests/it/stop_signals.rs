@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use net_node::StopSignals;
 
 #[tokio::test]
-#[ignore = "runs as the other process of the test here"]
+#[ignore = "not a test: runs as the other process of the test here"]
 async fn other_process() {
     let mut signals = StopSignals::listen().unwrap();
     println!("\nlistening");

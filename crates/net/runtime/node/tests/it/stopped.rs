@@ -17,7 +17,7 @@ pub(crate) fn echo() -> ServiceName {
 }
 
 #[tokio::test]
-#[ignore = "runs as the other process of the tests here"]
+#[ignore = "not a test: runs as the other process of the tests here"]
 async fn other_process() {
     let node = node(2, "mesh");
     let handler = |_: RpcContext, body: Bytes| HandlerFuture::ready(Ok(body));
@@ -93,7 +93,7 @@ async fn a_process_that_is_stopped_for_a_second_answers_afterwards() {
 }
 
 #[tokio::test]
-#[ignore = "takes ten seconds"]
+#[ignore = "cargo xtask test soak"]
 async fn a_process_that_is_stopped_for_ten_seconds_answers_afterwards() {
     stop_for(Duration::from_secs(10)).await;
 }

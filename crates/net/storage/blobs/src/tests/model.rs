@@ -212,7 +212,7 @@ fn what_is_kept_is_whole_whatever_is_collected_moved_and_lost() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test mesh-storms"]
 fn what_is_kept_is_whole_after_50_000_operations() {
     (100..110).for_each(|seed| run(seed, 5_000));
 }

@@ -77,7 +77,7 @@ async fn nothing_acknowledged_disappears_in_a_mesh_that_comes_and_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes"]
+#[ignore = "cargo xtask test mesh-storms"]
 async fn nor_with_other_seeds() {
     for seed in 2..30 {
         storm(seed).await;

@@ -27,7 +27,7 @@ fn destroy_and_restore(drill: &Drill, archive: &str) {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn all_nodes_are_destroyed_and_a_backup_is_restored() {
     let folder = TempDir::new().unwrap();
     let (drill, archive) =

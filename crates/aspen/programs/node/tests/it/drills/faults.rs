@@ -24,7 +24,7 @@ fn the_leader_is_killed_during_one_round() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn the_leader_is_killed() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -39,7 +39,7 @@ fn the_leader_is_killed() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn the_leader_is_suspended() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -56,10 +56,10 @@ fn the_leader_is_suspended() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn all_nodes_are_off_for_a_day() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "+0") else { return };
+    let clock = FakeClock::new(&folder, "+0");
     let nodes = NODES.map(|id| (id, clock.shell())).into();
     let drill = Drill::start(&folder, Shells { nodes, clients: clock.shell() });
     drill.while_writing(|| {
@@ -71,10 +71,10 @@ fn all_nodes_are_off_for_a_day() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn the_clock_of_the_leader_jumps() {
     let folder = TempDir::new().unwrap();
-    let Some(clock) = FakeClock::new(&folder, "+0") else { return };
+    let clock = FakeClock::new(&folder, "+0");
     let nodes = [(1, clock.shell())].into();
     let drill = Drill::start(&folder, Shells { nodes, ..Shells::default() });
     drill.while_writing(|| {
@@ -91,7 +91,7 @@ fn the_clock_of_the_leader_jumps() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn blobs_are_collected_during_writes() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -109,7 +109,7 @@ fn blobs_are_collected_during_writes() {
 }
 
 #[test]
-#[ignore = "it mounts a file system: .ci/nightly gives it the right to"]
+#[ignore = "cargo xtask test full-disk"]
 fn the_disk_of_a_follower_is_full() {
     let folder = TempDir::new().unwrap();
     let disk = SmallDisk::mount(folder.path().join("3"));

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::cluster::{Cluster, NODES, Shells};
 use super::retry;
-use crate::install::install;
+use crate::installed::installed;
 use crate::ran::Ran;
 
 impl Cluster {
@@ -204,11 +204,11 @@ fn lost_contents_have_names_and_do_not_look_intact() {
 }
 
 #[test]
+#[ignore = "cargo xtask test alerts"]
 fn the_alert_rules_fire_when_they_should() {
-    let Some(target) = install("packaging/prometheus/install") else { return };
     let folder = super::probe::repository().join("packaging/prometheus");
     for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts.test.yml"]] {
-        let mut promtool = Command::new(target.join("promtool"));
+        let mut promtool = Command::new(installed("promtool"));
         promtool.args(arguments).current_dir(&folder);
         let ran = Ran::finish(promtool, b"");
         assert_eq!(ran.code, 0, "{}{}", ran.text(), ran.stderr);

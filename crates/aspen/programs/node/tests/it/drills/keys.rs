@@ -8,7 +8,7 @@ use super::cluster::Shells;
 use super::harness::Drill;
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn the_keys_are_replaced_while_a_node_is_down() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());

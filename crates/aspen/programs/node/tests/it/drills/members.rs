@@ -20,7 +20,7 @@ impl Drill {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn all_machines_are_replaced() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -35,7 +35,7 @@ fn all_machines_are_replaced() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn two_of_five_voters_are_killed() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -57,7 +57,7 @@ fn two_of_five_voters_are_killed() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn a_majority_is_lost_and_the_last_member_recovers() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());
@@ -86,7 +86,7 @@ fn a_majority_is_lost_and_the_last_member_recovers() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn two_copies_are_damaged_and_the_third_machine_is_replaced() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());

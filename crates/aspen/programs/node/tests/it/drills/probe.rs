@@ -1,11 +1,13 @@
 //! Finds the probes of all systems, and calls their functions. `docs/design/drills.md` describes a probe.
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use tempfile::TempDir;
 
+use crate::kill::kill;
 use crate::ran::{Ran, isolated};
 
 const PRELUDE: &str = include_str!("prelude.sh");
@@ -22,8 +24,8 @@ pub(super) struct Probe {
     pub(super) grace_seconds: u64,
     /// An example plugin, which it finds as `plugin.wasm`.
     pub(super) plugin: Option<String>,
-    /// False if it needs a program that is not on the `PATH`.
-    is_installed: bool,
+    /// What it needs beside our programs, bash, git and curl. Empty for most probes.
+    needs: String,
     functions: Vec<String>,
 }
 
@@ -58,11 +60,16 @@ impl Probe {
         entries(folder).into_iter().filter_map(probe).collect()
     }
 
-    /// The probes that the variable `PROBES` names, or else all whose programs are installed.
+    /// The probes that the variable `PROBES` names, or else all that need nothing to be installed.
     pub(super) fn chosen() -> Vec<Self> {
         let mut all: Vec<_> = system_folders().iter().flat_map(|folder| Self::of(folder)).collect();
         let Ok(names) = std::env::var("PROBES") else {
-            all.retain(|probe| probe.is_installed);
+            for Self { name, needs, .. } in all.extract_if(.., |probe| !probe.needs.is_empty()) {
+                let note =
+                    format!("the probe {name} needs {needs}: cargo xtask test drills-extra\n");
+                // The test harness would hide the output of `eprintln!`.
+                std::io::stderr().write_all(note.as_bytes()).unwrap();
+            }
             return all;
         };
         all.retain(|probe| names.split(',').any(|name| name == probe.name));
@@ -71,19 +78,20 @@ impl Probe {
     }
 
     fn read(name: String, script: PathBuf) -> Self {
-        let describe = r#"set -e; RIGHTS= FLAGS= PLUGIN= NEEDS=bash GRACE_SECONDS=0; . "$0"
+        let describe = r#"set -e; RIGHTS= FLAGS= PLUGIN= NEEDS= GRACE_SECONDS=0; . "$0"
             echo "$RIGHTS"; echo "$FLAGS"; echo "$PLUGIN"; echo "$GRACE_SECONDS"; echo $(compgen -A function)
-            echo $(type -P "$NEEDS")"#;
+            echo "$NEEDS""#;
         let mut bash = Command::new("bash");
         bash.args(["-c", describe]).arg(&script);
         let ran = Ran::finish(bash, b"");
         assert_eq!(ran.code, 0, "{}: {}", script.display(), ran.stderr);
         let words = |line: &str| line.split_whitespace().map(str::to_owned).collect();
         let lines: Vec<Vec<String>> = ran.text().lines().map(words).collect();
-        let [rights, flags, mut plugin, grace, functions, program] = lines.try_into().unwrap();
+        let [rights, flags, mut plugin, grace, functions, needs] = lines.try_into().unwrap();
         let grace_seconds = grace[0].parse().unwrap();
-        let (plugin, is_installed) = (plugin.pop(), !program.is_empty());
-        Self { name, script, rights, flags, grace_seconds, plugin, is_installed, functions }
+        let plugin = plugin.pop();
+        let needs = needs.join(" ");
+        Self { name, script, rights, flags, grace_seconds, plugin, needs, functions }
     }
 
     pub(super) fn has(&self, function: &str) -> bool {
@@ -140,7 +148,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         if !self.has_ended() {
             // `timeout` passes the signal on to all processes of the call.
-            let _ = Command::new("kill").arg(self.child.id().to_string()).status();
+            let _ = kill().arg(self.child.id().to_string()).status();
             let _ = self.child.wait();
         }
     }

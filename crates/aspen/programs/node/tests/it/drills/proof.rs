@@ -47,7 +47,7 @@ fn every_system_has_a_probe() {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills-recovery"]
 fn every_probe_reports_the_round_that_old_data_folders_lack() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());

@@ -40,7 +40,7 @@ fn assert_ends(drill: &Drill, writer: &Writer, mut call: Call) {
 }
 
 #[test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test drills"]
 fn a_token_is_revoked_while_it_waits() {
     let folder = TempDir::new().unwrap();
     let drill = Drill::start(&folder, Shells::default());

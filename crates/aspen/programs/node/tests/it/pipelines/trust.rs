@@ -31,6 +31,7 @@ impl User {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn only_protected_refs_get_secrets_and_each_ref_has_its_own_cache() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
@@ -70,6 +71,7 @@ fn only_protected_refs_get_secrets_and_each_ref_has_its_own_cache() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn commands_need_their_capability_and_approved_patches_can_get_secrets() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
@@ -116,6 +118,7 @@ fn commands_need_their_capability_and_approved_patches_can_get_secrets() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_cache_follows_its_lock_file_and_never_keeps_a_job_failing() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -150,6 +153,7 @@ fn a_cache_follows_its_lock_file_and_never_keeps_a_job_failing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_branch_can_require_a_successful_run() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -180,6 +184,7 @@ fn a_branch_can_require_a_successful_run() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn a_required_run_uses_the_newest_pipeline_all_its_jobs_and_no_unreviewed_cache() {
     let folder = TempDir::new().unwrap();
     let (node, _worker) = guarded(&folder);
@@ -227,6 +232,7 @@ fn a_required_run_uses_the_newest_pipeline_all_its_jobs_and_no_unreviewed_cache(
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn the_runs_of_a_branch_start_in_their_order() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);
@@ -246,6 +252,7 @@ fn the_runs_of_a_branch_start_in_their_order() {
 }
 
 #[test]
+#[ignore = "cargo xtask test jobs"]
 fn path_triggers_judge_what_a_merge_would_change() {
     let folder = TempDir::new().unwrap();
     let node = start(&folder, "1", &[]);

@@ -1,14 +1,15 @@
 //! The same jobs in virtual machines and under `runc`. These tests need root, and emulation makes them slow.
 
 use super::*;
+use crate::installed::installed;
 
 const RUNC: &str = "--sandbox oci --runtime runc";
 
-/// Installs the programs, and returns the flags for virtual machines. `ACCEL=kvm` tests KVM.
-fn vm() -> Option<String> {
-    let kernel = install("crates/aspen/programs/node/tests/machines")?.join("kernel/vmlinuz");
+/// The flags for virtual machines. `ACCEL=kvm` tests KVM.
+fn vm() -> String {
+    let kernel = installed("kernel/vmlinuz");
     let accel = std::env::var("ACCEL").unwrap_or_else(|_| "tcg".to_owned());
-    Some(format!("--sandbox vm --accel {accel} --kernel {}", kernel.display()))
+    format!("--sandbox vm --accel {accel} --kernel {}", kernel.display())
 }
 
 /// Input, output, a result, archives, a cancel and a killed worker, with the folders of jobs on a disk.
@@ -57,24 +58,23 @@ fn live_and_die(kind: &str) {
 }
 
 #[test]
-#[ignore = "boots a dozen machines"]
+#[ignore = "cargo xtask test machines"]
 fn a_hostile_job_fails_alone_in_a_virtual_machine() {
-    let Some(vm) = vm() else { return };
+    let vm = vm();
     attack(None, &vm);
 }
 
 #[test]
-#[ignore = "boots a dozen machines"]
+#[ignore = "cargo xtask test machines"]
 fn a_virtual_machine_has_the_same_files_logs_and_cancel() {
-    let Some(vm) = vm() else { return };
+    let vm = vm();
     live_and_die(&vm);
     use_image_network_and_mounts(&vm, HOST_OF_GUEST);
 }
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "cargo xtask test machines"]
 fn runc_confines_and_serves_jobs_in_the_same_way() {
-    let Some(_) = vm() else { return };
     attack(None, RUNC);
     live_and_die(RUNC);
     use_image_network_and_mounts(RUNC, "127.0.0.1");

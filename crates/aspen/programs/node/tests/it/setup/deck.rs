@@ -5,6 +5,7 @@ use crate::cli::program;
 use crate::terminal::Terminal;
 
 #[test]
+#[ignore = "cargo xtask test deck"]
 fn each_tab_shows_what_the_token_allows() {
     let mut node = Machine::new();
     node.init(&[]);
@@ -20,7 +21,7 @@ fn each_tab_shows_what_the_token_allows() {
             folder.path().display(),
             program().display()
         );
-        let Some(terminal) = Terminal::open(folder.path(), &line) else { return };
+        let terminal = Terminal::open(folder.path(), &line);
         assert!(!terminal.shows(&["[T Top]", "writes/s", "leader"]).contains("NO ANSWER"));
         terminal.press(&["K", "/", "app/", "Enter"]);
         terminal.shows(&["app/colour", "green"]);

@@ -99,7 +99,7 @@ impl Node {
 }
 
 #[tokio::test]
-#[ignore = "slow: .ci/nightly runs it"]
+#[ignore = "cargo xtask test storms"]
 async fn in_a_year_with_both_clock_changes_and_new_leaders_each_run_has_one_job() {
     let node = start().await;
     node.ask(set("night", cron("30 2 * * *"), Overlap::Allow)).await.unwrap();

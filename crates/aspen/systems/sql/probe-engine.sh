@@ -1,0 +1,12 @@
+# The SQL engine: each round sets a key, which a query must find through an index.
+RIGHTS="admin"
+NEEDS="the SQL engine"
+
+prepare() { aspen-cli index create queried --prefix queried/ --field sample; }
+
+write() { aspen-cli kv set "queried/$SAMPLE" "{\"sample\":\"$SAMPLE\"}"; }
+
+check() {
+    aspen-cli --json index ls | grep -q '"state":"ready"' || return 1
+    aspen-cli sql "SELECT key FROM kv WHERE key LIKE 'queried/%' AND value->>'sample' = \$1" "$SAMPLE"
+}

@@ -16,6 +16,8 @@ const PLACE: &str = "xtask/rules/layers.toml";
 #[serde(deny_unknown_fields)]
 pub(crate) struct Layers {
     longest_chain: usize,
+    #[serde(default)]
+    for_all: BTreeSet<String>,
     tests_only: BTreeSet<String>,
     services: BTreeSet<String>,
     never: Vec<Never>,
@@ -156,7 +158,7 @@ fn edge_fault(
         let is_allowed = is_test || allowed.contains(to);
         return (!is_allowed).then(|| format!("{to} is for tests only"));
     }
-    let is_allowed = allowed.contains("*") || allowed.contains(to);
+    let is_allowed = allowed.contains("*") || allowed.contains(to) || layers.for_all.contains(to);
     (!is_allowed).then(|| format!("it may not use {to}"))
 }
 

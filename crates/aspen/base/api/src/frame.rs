@@ -256,6 +256,13 @@ impl<T: Wire> Response<T> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedReply(pub Bytes);
 
+impl EncodedReply {
+    /// Reads the reply. A newer node may have written more fields, which are ignored.
+    pub fn decode<T: Wire>(self) -> Result<T, ApiError> {
+        T::from_newer(self.0).map_err(|error| unreadable_answer(&error))
+    }
+}
+
 impl Wire for EncodedReply {
     fn put(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.0);

@@ -30,8 +30,6 @@ pub trait Request: Wire + Clone + Debug + Send + Sync + 'static {
     const NAME: &'static str;
     /// The feature level that the cluster must have reached.
     const SINCE: Level;
-    /// Whether [`Request::audit`] can give a line.
-    const IS_AUDITED: bool = false;
     /// What a successful answer holds. An error is an [`ApiError`](crate::ApiError).
     type Reply: Wire + Debug + Send + 'static;
 
@@ -143,9 +141,7 @@ macro_rules! request {
                 $needs
             }
 
-            $(const IS_AUDITED: bool = true;
-
-            fn audit(&self) -> Option<String> {
+            $(fn audit(&self) -> Option<String> {
                 let $audit_of = self;
                 Option::from($audit)
             })?

@@ -54,7 +54,7 @@ impl Access {
         let asked = Asked { client: client.clone(), request, ttl_ms };
         let (first, ttl) = asked.open().await?;
         let (tell, member) = watch::channel(first.entity_id.node_id());
-        Ok(Self { member, renewal: tokio::spawn(asked.keep(first, ttl, tell)) })
+        Ok(Self { member, renewal: net_task::spawn(asked.keep(first, ttl, tell)) })
     }
 
     /// The member now.

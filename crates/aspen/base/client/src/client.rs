@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_api::limits::DEFAULT_REQUEST_DEADLINE;
-use aspen_api::{ApiError, ClusterTicket, Request, RequestId};
+use aspen_api::{ApiError, ClusterTicket, EncodedReply, Request, RequestId};
 use bytes::Bytes;
 use net_node::{BindError, EntityKeypair, MeshConfig, MeshNode, MeshSecret, PeerAddr};
 use net_types::{EntityId, lock};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::follow::follow_members;
 use crate::judgement::unanswered;
-use crate::requests::{Requests, decode};
+use crate::requests::Requests;
 use crate::routing::Routing;
 
 /// Settings of a client.
@@ -112,7 +112,7 @@ impl Client {
     fn start(routing: Routing, deadline: Duration) -> Self {
         let requests = Arc::new(Requests::new(routing, deadline));
         let doubt = requests.routing.doubt.clone();
-        tokio::spawn(follow_members(Arc::downgrade(&requests), doubt));
+        net_task::spawn(follow_members(Arc::downgrade(&requests), doubt));
         Self { requests }
     }
 
@@ -146,13 +146,17 @@ impl Client {
         request: R,
     ) -> Result<R::Reply, ApiError> {
         request.check()?;
+        let body = self.requests.routing.frame(&request, RequestId::NONE);
+        self.send_frame_to(peer, body).await?.decode()
+    }
+
+    #[net_task::boxed]
+    async fn send_frame_to(&self, peer: &PeerAddr, body: Bytes) -> Result<EncodedReply, ApiError> {
         let until = Instant::now() + self.requests.deadline;
         let _turn = self.requests.turn(until).await?;
-        let body = self.requests.routing.frame(&request, RequestId::NONE);
         let left = until.saturating_duration_since(Instant::now());
         let answer = self.requests.routing.call(peer, body, left).await;
-        let reply = answer.map_err(|error| unanswered(&error))?.result?;
-        decode::<R>(reply.0)
+        answer.map_err(|error| unanswered(&error))?.result
     }
 
     /// The mesh node underneath.
@@ -171,6 +175,7 @@ impl Client {
     }
 
     /// Ends all sessions. Requests under way fail.
+    #[net_task::boxed]
     pub async fn shutdown(&self) {
         self.requests.routing.node.shutdown().await;
     }

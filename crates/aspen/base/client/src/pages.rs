@@ -1,11 +1,10 @@
 //! Answers that come in pages.
 
 use aspen_api::kv::{Consistency, ReadChanges};
-use aspen_api::{ApiError, Kind, Request, RequestId};
+use aspen_api::{ApiError, EncodedReply, Kind, Request, RequestId};
 use futures_util::FutureExt;
 
 use crate::Client;
-use crate::requests::decode;
 
 /// The pages of a request, one after the other. A watch is the endless pages of
 /// [`ReadChanges`](aspen_api::kv::ReadChanges).
@@ -52,7 +51,7 @@ impl<R: Request> Pages<R> {
             }
             false => send().await,
         };
-        decode::<R>(reply?)
+        EncodedReply(reply?).decode()
     }
 
     /// The request for the next page.

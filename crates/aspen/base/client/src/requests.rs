@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aspen_api::cluster::GetRaftMetrics;
-use aspen_api::codec::Wire;
 use aspen_api::limits::{MAX_REQUESTS_PER_CLIENT, MAX_WAITS_PER_CLIENT};
 use aspen_api::{
-    ApiError, ClientId, ErrorCode, Kind, Request, RequestFrame, RequestId, Response, Revision,
-    unreadable_answer,
+    ApiError, ClientId, EncodedReply, ErrorCode, Kind, Request, RequestFrame, RequestId, Response,
+    Revision,
 };
 use bytes::Bytes;
 use net_node::RpcError;
@@ -32,6 +31,9 @@ use crate::shared_watches::SharedWatches;
 /// Time between two looks whether a request was sent.
 const LOOK_AFTER: Duration = Duration::from_millis(50);
 
+/// Makes the frame of a request, once the request has its id.
+type Encode = Box<dyn FnOnce(&Routing, RequestId) -> Bytes + Send>;
+
 /// Waits for a place among so many requests.
 async fn take_turn(
     turns: &Semaphore,
@@ -48,11 +50,6 @@ async fn take_turn(
             ),
         )),
     }
-}
-
-/// Reads the reply to an `R`.
-pub(crate) fn decode<R: Request>(reply: Bytes) -> Result<R::Reply, ApiError> {
-    R::Reply::from_newer(reply).map_err(|error| unreadable_answer(&error))
 }
 
 /// The requests of a client.
@@ -105,7 +102,7 @@ impl Requests {
         request: R,
         deadline: Duration,
     ) -> Result<R::Reply, ApiError> {
-        decode::<R>(self.exchange(request, deadline).await?)
+        EncodedReply(self.exchange(request, deadline).await?).decode()
     }
 
     /// Carries out a request, and returns its encoded reply.
@@ -115,7 +112,21 @@ impl Requests {
         deadline: Duration,
     ) -> Result<Bytes, ApiError> {
         request.check()?;
-        let (kind, wait) = (request.kind(), Duration::from_millis(request.waits_ms()));
+        let kind = request.kind();
+        let wait = Duration::from_millis(request.waits_ms());
+        let encode = Box::new(move |routing: &Routing, id| routing.frame(&request, id));
+        self.exchange_any(kind, wait, encode, deadline).await
+    }
+
+    /// The part of [`Requests::exchange`] that is the same for all types of requests.
+    #[net_task::boxed]
+    async fn exchange_any(
+        &self,
+        kind: Kind,
+        wait: Duration,
+        encode: Encode,
+        deadline: Duration,
+    ) -> Result<Bytes, ApiError> {
         let does_wait = !wait.is_zero();
         let until = Instant::now() + deadline + wait;
         if kind == Kind::Write && self.routing.seen() == Revision(0) {
@@ -131,9 +142,8 @@ impl Requests {
                 OpenId { requests: self, id: RequestId::NONE }
             }
         };
-        let (body, is_single) = (self.routing.frame(&request, id.id), kind == Kind::Once);
-        let body = Outgoing { body, does_wait, is_single };
-        drop(request);
+        let body = encode(&self.routing, id.id);
+        let body = Outgoing { body, does_wait, is_single: kind == Kind::Once };
         self.carry_out(kind, id, body, until).await
     }
 

@@ -32,7 +32,7 @@ impl Client {
         read: impl Fn() -> Option<ClusterTicket> + Send + 'static,
     ) {
         let (client, cluster) = (Arc::downgrade(&self.requests), ticket.cluster_id);
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
                 let Some(client) = client.upgrade() else { return };

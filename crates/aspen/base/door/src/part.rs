@@ -83,6 +83,7 @@ impl WebPart {
 
 impl PartDoor {
     /// Opens the door and returns the address that it listens on.
+    #[net_task::boxed]
     pub async fn open(self, doors: &mut Doors, opening: Opening) -> Result<SocketAddr, OpenError> {
         (self.open)(doors, opening).await
     }

@@ -18,6 +18,7 @@ pub(crate) const ERA: Table<Only, Bytes> = Table::raw("era", "_sys:era/begun");
 pub const QUIET: Table<Only, Bytes> = Table::raw("quiet", "_sys:era/quiet");
 
 /// Returns once the cluster is not quiet.
+#[net_task::boxed]
 pub async fn released(store: &AnyStore) {
     let mut watch = QUIET.watch(store);
     loop {
@@ -34,6 +35,7 @@ pub async fn released(store: &AnyStore) {
 
 impl Site {
     /// Notes a recovery, or the restore of a backup, which also makes the cluster quiet.
+    #[net_task::boxed]
     pub async fn begin_era(&self, backup: Option<&str>) -> Result<(), ApiError> {
         let quiet = backup.map(|id| QUIET.set(&Only, &Bytes::from(id.to_owned())));
         let rows = [ERA.set(&Only, &Bytes::new())].into_iter().chain(quiet);
@@ -42,12 +44,14 @@ impl Site {
 
     /// The revision of the newest restore or recovery; 0 if there was none. It is higher than any number that
     /// the cluster has counted up to before, also in an earlier restore.
+    #[net_task::boxed]
     pub async fn era(&self) -> Result<Revision, ApiError> {
         let row = ERA.get_with(&self.store, &Only, Consistency::Stale).await?;
         Ok(row.map(|row| row.revision).unwrap_or_default())
     }
 
     /// Whether the cluster was restored, and is not released yet. Only the leader is sure of it.
+    #[net_task::boxed]
     pub async fn is_quiet(&self) -> Result<bool, ApiError> {
         Ok(QUIET.get_with(&self.store, &Only, Consistency::Stale).await?.is_some())
     }

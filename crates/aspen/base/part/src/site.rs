@@ -130,6 +130,7 @@ impl Site {
 
     /// The lineage of a credential that a caller creates now: see [`aspen_table::Table::credentials`].
     /// `UNAUTHORIZED` if the caller shows an invalid token.
+    #[net_task::boxed]
     pub async fn lineage(&self, caller: &Caller) -> Result<Lineage, ApiError> {
         let token = match &caller.token {
             Some(token) => Some((self.check_token)(caller.origin, token.0.clone()).await?),

@@ -96,6 +96,7 @@ impl Txn {
     }
 
     /// Reads rows of any tables with one request, so that [`Txn::get`] needs no further request for them.
+    #[net_task::boxed]
     pub async fn load(&self, mut keys: Vec<Key>) -> Result<(), ApiError> {
         keys.retain(|key| lock(&self.0.state).value(key).is_none());
         if keys.is_empty() {
@@ -231,6 +232,7 @@ impl Txn {
     ///
     /// `TOO_LARGE` above 1,000 reads or 1,000 writes, and `DISK_FULL` if the writes enlarge their rows while
     /// the disks are almost full. After `TIMEOUT` it is unknown whether the writes happened.
+    #[net_task::boxed]
     pub async fn commit(&self) -> Result<bool, ApiError> {
         self.check_disk_space()?;
         let transaction = {

@@ -40,6 +40,7 @@ impl Attempts {
     }
 
     /// Waits after a conflict. The jitter keeps the losers of one round from meeting again.
+    #[net_task::boxed]
     async fn wait(&mut self) -> Result<(), ApiError> {
         self.left -= 1;
         if self.left == 0 {
@@ -88,11 +89,7 @@ impl Transactor {
         loop {
             let txn = self.begin();
             let result = body(txn.clone()).await;
-            let is_final = match result.is_ok() && txn.has_writes() {
-                true => txn.commit().await?,
-                false => txn.is_consistent().await?,
-            };
-            if is_final {
+            if finish(&txn, result.is_ok()).await? {
                 return result;
             }
             attempts.wait().await?;
@@ -123,12 +120,12 @@ impl Transactor {
             let is_final = match reply {
                 Some(reply) if commit_with_reply(&txn, &name, &reply).await? => return result,
                 Some(_) => false,
-                None => txn.is_consistent().await?,
+                None => finish(&txn, false).await?,
             };
             // A first request reads no reply. A repetition ends here, whatever its own effect made `body`
             // return.
-            if let Some(first) = REPLIES.get(&self.store, &name).await? {
-                return Ok(T::from_newer(first.value)?);
+            if let Some(first) = stored_reply(&self.store, &name).await? {
+                return Ok(T::from_newer(first)?);
             } else if is_final {
                 return result;
             }
@@ -137,6 +134,18 @@ impl Transactor {
     }
 }
 
+/// Ends an attempt. Returns whether its result holds, or else it had a conflict.
+#[net_task::boxed]
+async fn finish(txn: &Txn, is_success: bool) -> Result<bool, ApiError> {
+    if is_success && txn.has_writes() { txn.commit().await } else { txn.is_consistent().await }
+}
+
+#[net_task::boxed]
+async fn stored_reply(store: &AnyStore, name: &String) -> Result<Option<Bytes>, ApiError> {
+    Ok(REPLIES.get(store, name).await?.map(|row| row.value))
+}
+
+#[net_task::boxed]
 async fn commit_with_reply(txn: &Txn, name: &String, reply: &Bytes) -> Result<bool, ApiError> {
     // The writes have passed the check. A request that frees room needs its reply too.
     txn.allow_on_full_disk();

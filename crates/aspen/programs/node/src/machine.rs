@@ -62,7 +62,7 @@ impl Machines {
                     known.iter().map(|(id, name)| (id.0, name)).collect();
                 let text = serde_json::to_vec(&all).unwrap_or_default();
                 let file = self.file.clone();
-                let _ = tokio::task::spawn_blocking(move || fs::write(file, text)).await;
+                let _ = net_task::spawn_blocking(move || fs::write(file, text)).await;
             }
             let pause = if known.len() < members.len() { SEARCH } else { LOOK };
             if tokio::time::timeout(pause, changes.changed()).await == Ok(false) {

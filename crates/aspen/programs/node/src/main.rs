@@ -120,7 +120,7 @@ fn serve(settings: Settings, setup: Option<Setup>) -> ExitCode {
     ended(on_one_thread(async move {
         let end = run(settings, setup, pool.handle().clone()).await;
         // It ends first, since its tasks may use sockets and timers of this thread.
-        let _ = tokio::task::spawn_blocking(|| pool.shutdown_timeout(LAST_WORK)).await;
+        let _ = net_task::spawn_blocking(|| pool.shutdown_timeout(LAST_WORK)).await;
         end
     }))
 }

@@ -112,7 +112,7 @@ impl Parts {
         let node = start_node(&settings, &identity, (&machines, &guard), &mesh, addr, disk).await?;
         // Presence, logs and blobs must not follow a wrong clock either.
         set_wall_clock(node.clone());
-        let naming = tokio::spawn(machines.keep(node.clone()));
+        let naming = net_task::spawn(machines.keep(node.clone()));
         let moved_from = known.filter(|known| *known != own);
         ensure_only(&node, &identity, moved_from, own).await?;
         let around = ports.iter().map(PortMap::collector).chain([doors.collector()]).collect();

@@ -122,6 +122,7 @@ impl Cluster {
     /// development cluster or the installed node of this machine, or to the cluster of `aspen-cli login`. If it
     /// requires access tokens, pass one, set `ASPEN_TOKEN`, or pass a login as the ticket. All are texts, or
     /// files with them that only this user can read.
+    #[net_task::boxed]
     pub async fn connect(ticket: Option<&str>, token: Option<&str>) -> Result<Self, Error> {
         let (given, Target { ticket, token: of_login, .. }) =
             (ticket.map(str::to_owned), find_cluster(ticket)?);
@@ -164,6 +165,7 @@ impl Cluster {
 
     /// Starts a node that publishes, subscribes, serves and calls, as far as the token allows. It ends with
     /// this connection.
+    #[net_task::boxed]
     pub async fn node(&self) -> Result<Node, Error> {
         let program = Program::join(self.client()).await.map_err(of_cluster)?;
         // The node keeps the connection, which follows changes of the mesh secret.
@@ -240,6 +242,7 @@ impl Cluster {
     }
 
     /// The value of a key: the newest one, or the one at a revision.
+    #[net_task::boxed]
     pub async fn get(&self, name: &str, revision: Option<u64>) -> Result<Option<Entry>, Error> {
         let key = key(name)?;
         let read = ReadKey { revision: revision.map(Revision), ..ReadKey::newest(key.clone()) };
@@ -250,6 +253,7 @@ impl Cluster {
     }
 
     /// Sets a key, for some time if `ttl` says so. Returns the revision of the write.
+    #[net_task::boxed]
     pub async fn set(&self, name: &str, value: Bytes, ttl: Option<Duration>) -> Result<u64, Error> {
         self.set_for(name, value, lifetime(ttl)).await
     }
@@ -279,11 +283,13 @@ impl Cluster {
     }
 
     /// Deletes a key. Returns whether it was there.
+    #[net_task::boxed]
     pub async fn delete(&self, name: &str) -> Result<bool, Error> {
         Ok(self.answer(self.client().delete(key(name)?)).await?.was_deleted)
     }
 
     /// Sets a key if it holds `expected`, or if it is absent and `expected` is too. Returns whether it did.
+    #[net_task::boxed]
     pub async fn compare_and_swap(
         &self,
         name: &str,
@@ -315,6 +321,7 @@ impl Cluster {
 
     /// Ends the connection. Everything that waits for an answer fails. The end continues if this future is
     /// dropped.
+    #[net_task::boxed]
     pub async fn close(&self) {
         let begin = || {
             let cluster = self.clone();

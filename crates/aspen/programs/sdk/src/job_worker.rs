@@ -237,7 +237,7 @@ impl RunningJob {
         let slot = Mutex::new(Some(Box::new(task.hold_slot()) as Box<dyn Send>));
         let (task, (has_returned, mut returned)) = (Arc::new(task), watch::channel(false));
         let watched = task.clone();
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             tokio::select! {
                 biased;
                 _ = returned.wait_for(|has_returned| *has_returned) => {}

@@ -24,13 +24,14 @@ pub struct Lease {
 
 impl Cluster {
     /// Grants a lease, and keeps it. If this program dies, the lease ends after `ttl`, in whole seconds.
+    #[net_task::boxed]
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let ttl_seconds = ttl.as_secs_f64().ceil().max(1.0) as u64;
         let asked = Instant::now();
         let granted = self.client().send(LeaseGrant { lease_id: None, ttl_seconds });
         let id = self.answer(granted).await?.lease_id;
         let (client, (tell, lost)) = (self.client().clone(), watch::channel(None));
-        let renewing = tokio::spawn(async move {
+        let renewing = net_task::spawn(async move {
             let renew = |within| {
                 let renewed = client.send_within(LeaseKeepalive { lease_id: id }, within);
                 async { renewed.await.map(|_| true) }
@@ -64,6 +65,7 @@ impl Lease {
     }
 
     /// Ends the lease, and deletes its keys.
+    #[net_task::boxed]
     pub async fn revoke(&self) -> Result<(), Error> {
         self.renewing.abort();
         let revoked = self.cluster.client().send(LeaseRevoke { lease_id: self.id });

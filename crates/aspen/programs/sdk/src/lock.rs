@@ -105,6 +105,7 @@ async fn renew(
 
 impl Cluster {
     /// Waits for a lock, and holds it until it is released or dropped.
+    #[net_task::boxed]
     pub async fn lock(&self, name: &str, options: LockOptions) -> Result<Lock, Error> {
         let (cluster, name, holder) = (self.clone(), key(name)?, holder_name(self.client()));
         let ttl_ms = options.ttl.as_millis() as u64;
@@ -153,7 +154,7 @@ impl Claim {
             renewed.map_err(|why| lost_lock(&self.name, &why))?;
         }
         let (tell, lost) = watch::channel(None);
-        let renewing = tokio::spawn(async move {
+        let renewing = net_task::spawn(async move {
             let why = renewal.keep(renew).await;
             tell.send_replace(Some(why));
         });
@@ -184,6 +185,7 @@ impl Lock {
     }
 
     /// Releases the lock. Fails if it was lost before.
+    #[net_task::boxed]
     pub async fn release(mut self) -> Result<(), Error> {
         self.renewing.abort();
         let (name, fencing_token) = (self.claim.name.clone(), self.fencing_token());

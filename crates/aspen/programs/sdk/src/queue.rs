@@ -74,6 +74,7 @@ impl Cluster {
 
 impl Queue {
     /// Adds a message, and returns its number.
+    #[net_task::boxed]
     pub async fn enqueue(&self, data: Bytes, options: EnqueueOptions) -> Result<u64, Error> {
         if data.len() > MAX_VALUE_BYTES {
             let message = format!(
@@ -94,6 +95,7 @@ impl Queue {
     /// Takes the next messages, at most `most`. Waits for the first one, without a limit if `timeout` names
     /// none; returns none if it did not come in time. Others get them after `visibility`, or else after the
     /// queue's time.
+    #[net_task::boxed]
     pub async fn dequeue(
         &self,
         most: u32,
@@ -131,6 +133,7 @@ impl Queue {
     }
 
     /// Removes a message that is done.
+    #[net_task::boxed]
     pub async fn acknowledge(&self, receipt: &str) -> Result<(), Error> {
         let receipts = vec![receipt.parse().map_err(of_cluster)?];
         let done = QueueAck { name: self.name.clone(), receipts };
@@ -140,6 +143,7 @@ impl Queue {
     }
 
     /// Gives a message back: to be delivered again after a delay, or to the dead letters if it `is_rejected`.
+    #[net_task::boxed]
     pub async fn give_back(
         &self,
         receipt: &str,
@@ -169,6 +173,7 @@ impl Queue {
     }
 
     /// Keeps a message for so long from now on.
+    #[net_task::boxed]
     pub async fn extend(&self, receipt: &str, time: Duration) -> Result<(), Error> {
         let request = self.extension(receipt, time)?;
         let done = self.cluster.answer(self.cluster.client().send(request)).await?;
@@ -176,6 +181,7 @@ impl Queue {
     }
 
     /// How many messages are `ready`, `delayed`, `in_flight` and `dead`.
+    #[net_task::boxed]
     pub async fn status(&self) -> Result<Json, Error> {
         let request = self.cluster.client().send(QueueStatus { name: self.name.clone() });
         let found = self.cluster.answer(request).await?;

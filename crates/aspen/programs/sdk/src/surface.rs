@@ -62,6 +62,7 @@ impl Engine {
     }
 
     /// Closes the nodes that were started here. For the end of a part of a program, such as a worker.
+    #[net_task::boxed]
     pub async fn close_nodes(&self) {
         let nodes = {
             let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);

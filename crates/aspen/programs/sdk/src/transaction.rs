@@ -122,6 +122,7 @@ fn changes(step: &TransactionOperation, key: &Key) -> bool {
 
 impl Cluster {
     /// Does the steps of `then` if all conditions hold, and otherwise the steps of `otherwise`, as one change.
+    #[net_task::boxed]
     pub async fn transact(
         &self,
         conditions: Vec<Condition>,

@@ -39,6 +39,7 @@ pub struct Watch {
 impl Cluster {
     /// Watches the keys with a prefix from a revision on, or else for what happens after this call. Changes say
     /// what the keys held before if `has_previous`.
+    #[net_task::boxed]
     pub async fn watch(
         &self,
         start: &str,

@@ -79,7 +79,7 @@ impl Worker {
                 return Ok(false);
             }
         }
-        let renewing = tokio::spawn(async move { renewal.keep(extend).await });
+        let renewing = net_task::spawn(async move { renewal.keep(extend).await });
         lock(&self.queue.kept.0).insert(receipt.to_owned(), renewing.abort_handle());
         Ok(true)
     }

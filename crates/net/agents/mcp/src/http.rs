@@ -85,6 +85,7 @@ impl McpServer {
     /// # Errors
     ///
     /// If the port is in use, or the token is empty.
+    #[net_task::boxed]
     pub async fn http(&self, options: HttpOptions) -> io::Result<HttpDoor> {
         if options.token.is_empty() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the token is empty"));
@@ -333,7 +334,7 @@ impl Shared {
         };
         let sessions = Arc::clone(&self.sessions);
         // The answer does not wait for it.
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             let handle = sessions.sessions.read().await.get(session.as_str()).cloned();
             if let Some(handle) = handle {
                 // A session that has ended keeps nothing.

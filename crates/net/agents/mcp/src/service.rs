@@ -249,7 +249,7 @@ impl ServerHandler for Client {
         }
         let shared = Arc::clone(&self.shared);
         let (peer, revision) = (context.peer, self.revision);
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             let mut changes = Changes { shared: &shared, revision, is_first: true };
             while !peer.is_transport_closed() {
                 match timeout(MCP_GONE_INTERVAL, changes.next()).await {

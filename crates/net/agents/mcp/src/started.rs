@@ -61,7 +61,7 @@ impl Started {
         calls.next += 1;
         let (tell, state) = watch::channel(State::Running { pct: None, message: None });
         let kept = Arc::downgrade(&self.0);
-        let task = tokio::spawn(async move {
+        let task = net_task::spawn(async move {
             follow(run, tell).await;
             sleep(MCP_KEPT).await;
             if let Some(calls) = kept.upgrade() {

@@ -43,6 +43,7 @@ impl McpServer {
     /// # Errors
     ///
     /// If the streams cannot be used.
+    #[net_task::boxed]
     pub async fn serve_stdio(&self) -> io::Result<()> {
         // Before the first answer, after which the parent may end at any time.
         let parent = getppid();

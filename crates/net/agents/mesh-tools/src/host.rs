@@ -102,7 +102,7 @@ impl MeshTools {
         let table = Arc::new(watch::Sender::new(Table::default()));
         let approved = selection.approved.clone();
         let looking =
-            tokio::spawn(scan_mesh(node.clone(), selection, Arc::clone(&table))).abort_handle();
+            net_task::spawn(scan_mesh(node.clone(), selection, Arc::clone(&table))).abort_handle();
         Self { node, table, approved, turn: AtomicUsize::new(0), looking }
     }
 

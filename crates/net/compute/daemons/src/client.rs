@@ -70,39 +70,46 @@ impl Daemons {
     }
 
     /// Creates a daemon and starts it on a node that can run it.
+    #[net_task::boxed]
     pub async fn run(&self, name: &str, new: NewDaemon) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Create(new)).await
     }
 
     /// Starts a daemon that was stopped, where it left off.
+    #[net_task::boxed]
     pub async fn start(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Start).await
     }
 
     /// Stops a daemon. Its identity and its state stay.
+    #[net_task::boxed]
     pub async fn stop(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Stop).await
     }
 
     /// Has another program continue with the state of a daemon.
+    #[net_task::boxed]
     pub async fn update(&self, name: &str, program: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Update { program: program.to_owned() }).await
     }
 
     /// Moves a daemon to a node, and keeps it there until [`Daemons::unpin`]. Returns at once;
     /// [`Daemons::show`] says when it is there.
+    #[net_task::boxed]
     pub async fn move_to(&self, name: &str, node: NodeId) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Move { to: node.0 }).await
     }
 
     /// Like [`Daemons::stop`], but fails with [`DaemonsError::Invalid`] if the daemon's host or program differs
     /// from `seen`. The check and the stop are one step.
+    #[net_task::boxed]
     pub async fn stop_if_unchanged(&self, seen: DaemonInfo) -> Result<(), DaemonsError> {
         let (host, program) = (seen.host, seen.settings.program);
         self.wish(&seen.name, OrderKind::StopIf { host, program }).await
     }
 
     /// Like [`Daemons::move_to`], with the check of [`Daemons::stop_if_unchanged`].
+    #[net_task::boxed]
     pub async fn move_if_unchanged(
         &self,
         seen: DaemonInfo,
@@ -113,37 +120,44 @@ impl Daemons {
     }
 
     /// Gives up the move of a daemon. An earlier pin stays.
+    #[net_task::boxed]
     pub async fn cancel_move(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Stay).await
     }
 
     /// Lets the mesh choose the node of a daemon again. A move that is under way is given up.
+    #[net_task::boxed]
     pub async fn unpin(&self, name: &str) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Unpin).await
     }
 
     /// Creates a daemon from the present state of another one, and starts it.
+    #[net_task::boxed]
     pub async fn fork(&self, name: &str, new: NewFork) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Fork(new)).await
     }
 
     /// Leaves out the event at which a daemon [crashes](DaemonInfo::crashes_at). Refuses any other event.
+    #[net_task::boxed]
     pub async fn skip(&self, name: &str, event: u64) -> Result<(), DaemonsError> {
         self.wish(name, OrderKind::Skip { event }).await
     }
 
     /// The ancestors of a daemon, its parent first; empty unless it is a fork.
+    #[net_task::boxed]
     pub async fn lineage(&self, name: &str) -> Result<Vec<Ancestor>, DaemonsError> {
         self.ask((self.gate.node(), "lineage"), &name.to_owned(), PATIENCE).await
     }
 
     /// Why a daemon runs where it does, and the score of each node.
+    #[net_task::boxed]
     pub async fn why(&self, name: &str) -> Result<Placement, DaemonsError> {
         self.ask((self.gate.node(), "why"), &name.to_owned(), PATIENCE).await
     }
 
     /// Changes the number of replicas that share the events of a daemon, and of the standbys of each if it is
     /// named. Returns at once; [`Daemons::show`] says when the number counts, and from which event on.
+    #[net_task::boxed]
     pub async fn scale(
         &self,
         name: &str,
@@ -155,27 +169,32 @@ impl Daemons {
 
     /// Removes a daemon that was stopped, with its replicas and its history. The logs of its inputs and outputs
     /// stay.
+    #[net_task::boxed]
     pub async fn remove(&self, name: &str) -> Result<(), DaemonsError> {
         self.ask((self.gate.node(), "remove"), &name.to_owned(), PATIENCE).await
     }
 
     /// How a daemon is.
+    #[net_task::boxed]
     pub async fn show(&self, name: &str) -> Result<DaemonInfo, DaemonsError> {
         self.ask((self.gate.node(), "show"), &name.to_owned(), PATIENCE).await
     }
 
     /// All daemons, by name.
+    #[net_task::boxed]
     pub async fn list(&self) -> Result<Vec<DaemonInfo>, DaemonsError> {
         self.ask((self.gate.node(), "list"), &(), PATIENCE).await
     }
 
     /// Fails with [`DaemonsError::Needed`] if a node would decline its drain now.
+    #[net_task::boxed]
     pub async fn check_drain(&self, node: NodeId) -> Result<(), DaemonsError> {
         self.ask::<_, Vec<String>>((node, "drain"), &Drain::Check, PATIENCE).await.map(drop)
     }
 
     /// Moves all daemons of a node to others, and has it take no more. Returns the names of those that no other
     /// node took in time. Unless it is forced, the node first checks that the mesh can do without it.
+    #[net_task::boxed]
     pub async fn drain(
         &self,
         node: NodeId,
@@ -187,6 +206,7 @@ impl Daemons {
     }
 
     /// Has a node take daemons again.
+    #[net_task::boxed]
     pub async fn resume(&self, node: NodeId) -> Result<(), DaemonsError> {
         self.ask::<_, Vec<String>>((node, "drain"), &Drain::End, PATIENCE).await.map(drop)
     }

@@ -73,7 +73,7 @@ impl<W: World> Hosts<W> {
             let local = Local { phase: "starting", ..Local::default() };
             let local = Arc::new(watch::Sender::new(local));
             let tended = tend(self.world.clone(), name.to_owned(), hear, local.clone());
-            Slot { signal: tell, local, task: tokio::spawn(tended) }
+            Slot { signal: tell, local, task: net_task::spawn(tended) }
         });
         if gone.is_some() {
             slot.signal
@@ -129,7 +129,7 @@ impl<W: World> Hosts<W> {
                 slot.local.clone(),
             );
             slot.task.abort();
-            slot.task = tokio::spawn(tended);
+            slot.task = net_task::spawn(tended);
         }
     }
 

@@ -71,6 +71,7 @@ impl Interventions {
 
     /// Restarts the working daemons of a node from their saved states, one at a time. Stops at the first
     /// failure.
+    #[net_task::boxed]
     pub async fn restart_all(&self, node: NodeId) -> Result<(), DaemonsError> {
         for daemon in self.daemons_of(node).await?.into_iter().filter(DaemonInfo::works) {
             check_freeze(&self.0).await?;
@@ -82,6 +83,7 @@ impl Interventions {
     }
 
     /// Ends the program of a daemon as a crash would, and starts it without a delay.
+    #[net_task::boxed]
     pub async fn force_restart(&self, name: &str) -> Result<(), DaemonsError> {
         let (history, _) = find(&self.0, name).await?;
         let Some(host) = history.host else {
@@ -92,6 +94,7 @@ impl Interventions {
     }
 
     /// Lets the daemons of a node move at once, also pinned daemons.
+    #[net_task::boxed]
     pub async fn invalidate_placement(&self, node: NodeId) -> Result<(), DaemonsError> {
         for daemon in self.daemons_of(node).await?.iter().filter(|daemon| daemon.target.is_none()) {
             ask(&self.0, &daemon.name, DaemonCommand::Unpin {}).await?;
@@ -101,6 +104,7 @@ impl Interventions {
 
     /// Takes a node off the avoid lists of all nodes, or empties the lists. The list of a node that is away
     /// does not count.
+    #[net_task::boxed]
     pub async fn stop_avoiding(&self, node: Option<NodeId>) -> Result<(), DaemonsError> {
         let (node, runners) = (node.map(|node| node.0), self.0.runners());
         let calls: Vec<_> = runners
@@ -122,6 +126,7 @@ impl Interventions {
 
     /// Has the target of a move take the daemon without its host. The history fences that host, as after a
     /// failure.
+    #[net_task::boxed]
     pub async fn force_cutover(&self, name: &str, to: NodeId) -> Result<(), DaemonsError> {
         let gone = self.moving(name, to).await?;
         self.0
@@ -131,6 +136,7 @@ impl Interventions {
     }
 
     /// Gives a move up.
+    #[net_task::boxed]
     pub async fn kill_migration(&self, name: &str, to: NodeId) -> Result<(), DaemonsError> {
         self.moving(name, to).await?;
         ask(&self.0, name, DaemonCommand::Stay {}).await?;

@@ -86,7 +86,7 @@ impl State {
         let begun = mesh.reconciler().begin("change replicas", name, &reason)?;
         let (mesh, name) = (mesh.clone(), name.to_owned());
         let (spec, group) = (told.0.clone(), history.group.clone());
-        let work = tokio::spawn(async move { align(&mesh, &name, &spec, &group).await });
+        let work = net_task::spawn(async move { align(&mesh, &name, &spec, &group).await });
         self.attempt = Some(Attempt { told, work, begun });
         Some(now + LOOK)
     }

@@ -110,6 +110,7 @@ impl DaemonHost {
     }
 
     /// What all daemons of the mesh depend on. Fails if that cannot be told for one of them.
+    #[net_task::boxed]
     pub async fn dependences(&self) -> Result<Vec<crate::Dependence>, String> {
         crate::dependence::all(&self.world).await
     }
@@ -132,11 +133,13 @@ impl DaemonHost {
     }
 
     /// The daemons that are still on this node although it is to have none, and why.
+    #[net_task::boxed]
     pub async fn remaining(&self) -> Vec<(String, String)> {
         remaining(&self.world).await
     }
 
     /// Lets other nodes have the daemons of this one.
+    #[net_task::boxed]
     pub async fn stop(&self) {
         // Only what answers others about their daemons stays until the end.
         lock(&self.served).truncate(1);

@@ -85,7 +85,7 @@ impl<M: Mesh> Task for Supervisor<M> {
             let (mesh, seen) = (self.mesh.clone(), self.seen.clone());
             self.watched
                 .entry(name.clone())
-                .or_insert_with(|| Watched(tokio::spawn(controller(mesh, name, seen))));
+                .or_insert_with(|| Watched(net_task::spawn(controller(mesh, name, seen))));
         }
         Duration::ZERO
     }

@@ -190,11 +190,13 @@ pub struct Overview {
 }
 
 /// Asks a node about the whole mesh.
+#[net_task::boxed]
 pub async fn overview(mesh: &MeshNode, node: NodeId) -> Result<Overview, net_node::RpcError> {
     mesh.client(OVERVIEW).at(node).deadline(OVERVIEW_TIME).call(MESH, &()).await
 }
 
 /// Asks a node about itself.
+#[net_task::boxed]
 pub async fn of_node(mesh: &MeshNode, node: NodeId) -> Result<Activity, net_node::RpcError> {
     mesh.client(ACTIVITY).at(node).deadline(OVERVIEW_TIME).call(OWN, &()).await
 }

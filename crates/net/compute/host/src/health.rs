@@ -79,6 +79,7 @@ struct Inner {
 }
 
 /// Asks a node for a verdict.
+#[net_task::boxed]
 pub async fn verdict(
     mesh: &MeshNode,
     node: NodeId,
@@ -135,7 +136,7 @@ impl Monitor {
             let is_leaving = inner.reconciler.conditions().is_leaving(inner.mesh.node_id());
             Report { faults, handover: is_leaving.then(|| inner.parts.handover()) }
         };
-        tokio::task::spawn_blocking(report).await.ok()
+        net_task::spawn_blocking(report).await.ok()
     }
 
     async fn ask(&self, node: NodeId) -> Option<Report> {
@@ -148,11 +149,13 @@ impl Monitor {
     }
 
     /// How far a node is with its handover. `None` if it does not answer.
+    #[net_task::boxed]
     pub async fn handover(&self, node: NodeId) -> Option<Option<Handover>> {
         Some(self.ask(node).await?.handover)
     }
 
     /// What all nodes that are being removed have yet to hand over.
+    #[net_task::boxed]
     pub async fn handovers(&self) -> Handover {
         let conditions = self.0.reconciler.conditions();
         let mut sum = Handover::default();
@@ -190,6 +193,7 @@ impl Monitor {
 
     /// Answers a question within a few seconds. If nodes are to stop, leaving nodes and nodes in maintenance
     /// count as stopped too.
+    #[net_task::boxed]
     pub async fn verdict(&self, question: &Question) -> Verdict {
         let ((nodes, names), mut question) = (self.nodes(), question.clone());
         let conditions = self.0.reconciler.conditions();

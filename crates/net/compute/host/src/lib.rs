@@ -94,6 +94,7 @@ pub struct Host {
 
 impl Host {
     /// Opens a data folder, which is created if it is missing, and runs no daemons yet.
+    #[net_task::boxed]
     pub async fn open(
         mesh: &MeshNode,
         folder: &Path,
@@ -168,6 +169,7 @@ impl Host {
     }
 
     /// Opens a data folder and runs daemons.
+    #[net_task::boxed]
     pub async fn start(
         mesh: &MeshNode,
         folder: &Path,
@@ -254,6 +256,7 @@ impl Host {
     }
 
     /// Lets other nodes have the daemons and logs of this one, and closes everything.
+    #[net_task::boxed]
     pub async fn stop(&self) {
         lock(&self.operators).take();
         if let Some(daemons) = &self.running {

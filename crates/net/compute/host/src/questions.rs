@@ -71,7 +71,7 @@ pub fn serve(
         let (asked, own, turn) = (asked.clone(), own.clone(), turn.clone());
         HandlerFuture::later(async move {
             let turn = turn.lock_owned().await;
-            let answer = tokio::task::spawn_blocking(move || {
+            let answer = net_task::spawn_blocking(move || {
                 let _turn = turn;
                 let question = serde_json::from_slice::<Query>(&body);
                 let question =

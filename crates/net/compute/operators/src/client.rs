@@ -105,6 +105,7 @@ pub struct Notes(Source);
 
 impl Notes {
     /// Opens the log.
+    #[net_task::boxed]
     pub async fn open(logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
         Source::open(logs, NOTES_LOG, patience).await.map(Self)
     }
@@ -119,6 +120,7 @@ pub struct AdminLog {
 
 impl AdminLog {
     /// Opens the log, and reads nothing yet. The mesh has `patience` for each answer.
+    #[net_task::boxed]
     pub async fn open(mesh: MeshKey, logs: &Logs, patience: Duration) -> Result<Self, LogsError> {
         let source = Source::open(logs, ADMIN_LOG, patience).await?;
         Ok(Self { mesh, source, admin: Admin::new(mesh) })
@@ -130,6 +132,7 @@ impl AdminLog {
     }
 
     /// Reads the entries that the log had when it was opened.
+    #[net_task::boxed]
     pub async fn read(&mut self) -> Result<(), LogsError> {
         self.audit(None, drop).await
     }
@@ -176,6 +179,7 @@ impl AdminLog {
 
     /// Has an operator command something, and returns what becomes of it. `node` is the node that the
     /// operator's program is connected to. The log must have been read.
+    #[net_task::boxed]
     pub async fn command(
         &mut self,
         keys: &EntityKeypair,

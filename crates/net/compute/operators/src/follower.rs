@@ -76,8 +76,7 @@ impl Follower {
                 continue;
             }
             let (standing, file) = (changes.borrow_and_update().clone(), file.clone());
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || standing.save(&file)).await
-            {
+            if let Ok(Err(error)) = net_task::spawn_blocking(move || standing.save(&file)).await {
                 tracing::warn!(target: "net::operators", %error, "cannot save the commands of operators");
             }
         }

@@ -124,11 +124,11 @@ impl Operators {
         follower.remember(&file);
         let changes = follower.standing.subscribe();
         let tasks = vec![
-            tokio::spawn(follower.clone().keep(file, changes)).abort_handle(),
-            tokio::spawn(follower.follow(paused)).abort_handle(),
-            tokio::spawn(shared.clone().write(NOTES_LOG, waiting_notes)).abort_handle(),
-            tokio::spawn(shared.clone().write(ADMIN_LOG, waiting_reports)).abort_handle(),
-            tokio::spawn(shared.clone().answer(objections)).abort_handle(),
+            net_task::spawn(follower.clone().keep(file, changes)).abort_handle(),
+            net_task::spawn(follower.follow(paused)).abort_handle(),
+            net_task::spawn(shared.clone().write(NOTES_LOG, waiting_notes)).abort_handle(),
+            net_task::spawn(shared.clone().write(ADMIN_LOG, waiting_reports)).abort_handle(),
+            net_task::spawn(shared.clone().answer(objections)).abort_handle(),
         ];
         Self { shared, tasks, reporter: None }
     }
@@ -168,7 +168,7 @@ impl Operators {
 
     /// Has the node say in the log when it has given everything away for a maintenance, or what it could not.
     pub fn report(&mut self, remains: RemainingWork) {
-        let reporter = tokio::spawn(self.shared.clone().report(remains)).abort_handle();
+        let reporter = net_task::spawn(self.shared.clone().report(remains)).abort_handle();
         if let Some(old) = self.reporter.replace(reporter) {
             old.abort();
         }

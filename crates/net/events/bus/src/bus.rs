@@ -95,7 +95,7 @@ impl Bus {
         }
         drop(control);
         if config.shards < config.max_shards {
-            let scaling = tokio::spawn(scale(Arc::downgrade(&shared)));
+            let scaling = net_task::spawn(scale(Arc::downgrade(&shared)));
             drop(scaling);
         }
         Ok(Self { shared })

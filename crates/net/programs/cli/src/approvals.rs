@@ -26,7 +26,7 @@ const COLUMNS: &[Column] = &[("TOOL", "tool"), ("NODE", "node")];
 pub(crate) fn follow(paths: &Paths) -> Result<Approved, Failure> {
     let path = paths.approved_file();
     let (tell, approved) = watch::channel(read_lines(&path)?);
-    tokio::spawn(async move {
+    net_task::spawn(async move {
         while !tell.is_closed() {
             tokio::time::sleep(INTERVAL).await;
             // A file that cannot be read approves nothing.

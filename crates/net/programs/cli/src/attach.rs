@@ -164,10 +164,10 @@ impl Attached {
         match tokio::time::timeout(cli.timeout(), node.connect(&addr)).await {
             Ok(Ok(_)) => {
                 let (tell, is_there) = watch::channel(true);
-                tokio::spawn(keep(node.clone(), paths.clone(), peer, place, cli.json, tell));
+                net_task::spawn(keep(node.clone(), paths.clone(), peer, place, cli.json, tell));
                 let (follower, machine) = (node.clone(), paths.clone());
                 // The node says whatever there is to say about the file.
-                tokio::spawn(async move { machine.follow_secret(&follower, |_| ()).await });
+                net_task::spawn(async move { machine.follow_secret(&follower, |_| ()).await });
                 Ok(Self {
                     mesh: Mesh::new(node, peer.node_id(), cli.timeout),
                     _claim: claim,

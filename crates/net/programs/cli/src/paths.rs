@@ -155,7 +155,7 @@ impl Paths {
     pub(crate) async fn claim_chain(&self) -> Result<File, Failure> {
         create_folder(&self.folder().join("run"))?;
         let path = self.folder().join("run").join(format!("{}.chain", self.identity));
-        let claimed = tokio::task::spawn_blocking(move || {
+        let claimed = net_task::spawn_blocking(move || {
             let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
             file.lock().map(|()| file)
         });

@@ -75,7 +75,7 @@ pub(crate) async fn run(paths: &Paths, options: &Start, printer: &Printer) -> Re
         node.add_peer_at(entity, place);
         let node = node.clone();
         // Waits for its address, and for as long as it takes to get there.
-        tokio::spawn(async move { node.keep_session(entity.node_id()).await });
+        net_task::spawn(async move { node.keep_session(entity.node_id()).await });
     }
     dial_former(paths, &node, &options.join)?;
     let machine = Arc::new(machine.watch(&node)?);
@@ -148,7 +148,7 @@ fn dial_former(paths: &Paths, node: &MeshNode, joins: &[String]) -> Result<(), F
         node.add_peer_at(entity, place);
         let node = node.clone();
         // One that is not reached by then has moved or gone.
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             let _ = tokio::time::timeout(FORMER_TIME, node.keep_session(entity.node_id())).await;
         });
     }

@@ -59,6 +59,7 @@ pub(crate) fn clock(time: UnixMillis) -> String {
 }
 
 /// Runs a command about a node. Without a name, it is about the node that the mesh is reached through.
+#[net_task::boxed(?Send)]
 pub async fn run(
     mesh: &Mesh,
     signer: &Signer,

@@ -48,6 +48,7 @@ impl Program {
     }
 
     /// Opens an archive that exists.
+    #[net_task::boxed(?Send)]
     pub async fn open(self, at: &Location) -> Result<Archive, Failure> {
         let objects = Objects::from_environment(&at.location)?;
         // A wrong location is the more likely mistake.
@@ -57,6 +58,7 @@ impl Program {
     }
 
     /// Opens an archive, or begins it and says which key to keep.
+    #[net_task::boxed(?Send)]
     pub async fn open_or_create(
         self,
         at: &Location,
@@ -123,6 +125,7 @@ fn row(id: &str, manifest: Option<&Manifest>) -> Value {
 }
 
 /// Prints a new backup, and removes old ones if that was asked for. Fails if the backup has gaps.
+#[net_task::boxed(?Send)]
 pub async fn finish(
     archive: &Archive,
     new: &Manifest,
@@ -168,6 +171,7 @@ fn removal(count: usize, pruned: Pruned) -> String {
 }
 
 /// Runs a command that needs only the archive.
+#[net_task::boxed(?Send)]
 pub async fn run(
     program: Program,
     command: &ArchiveCommand,
@@ -253,6 +257,7 @@ fn report(
 }
 
 /// Restores a log, or the files with a name.
+#[net_task::boxed(?Send)]
 pub async fn restore(
     restore: &Restore,
     (logs, blobs): (&Logs, &Blobs),

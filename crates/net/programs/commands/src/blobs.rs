@@ -71,6 +71,7 @@ fn options(name: &str, replicas: Option<u8>) -> KeepOptions {
 }
 
 /// Runs a command about blobs.
+#[net_task::boxed(?Send)]
 pub async fn run(mesh: &Mesh, command: &BlobCommand, printer: &Printer) -> Result<(), Failure> {
     let (blobs, progress) = mesh.blobs.watched();
     match command {
@@ -253,6 +254,7 @@ async fn ls(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
 }
 
 /// Runs a command about folders.
+#[net_task::boxed(?Send)]
 pub async fn transfer(
     mesh: &Mesh,
     command: &TransferCommand,

@@ -114,6 +114,7 @@ async fn until(
 }
 
 /// Runs a command about daemons.
+#[net_task::boxed(?Send)]
 pub async fn run(mesh: &Mesh, command: &DaemonCommand, printer: &Printer) -> Result<(), Failure> {
     let daemons = mesh.daemons();
     let work = async {

@@ -21,6 +21,7 @@ const COLUMNS: &[Column] =
     &[("ID", "id"), ("WHAT", "what"), ("BY", "by"), ("STATE", "state"), ("UNTIL", "until")];
 
 /// Runs an emergency command.
+#[net_task::boxed(?Send)]
 pub async fn run(
     mesh: &Mesh,
     signer: &Signer,

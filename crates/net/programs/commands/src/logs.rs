@@ -48,6 +48,7 @@ const MAX_LINES: usize = 1_024;
 const ELECTION_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(250));
 
 /// Runs a command about logs.
+#[net_task::boxed(?Send)]
 pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result<(), Failure> {
     let logs = mesh.logs();
     let done = async {

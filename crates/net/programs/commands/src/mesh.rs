@@ -83,6 +83,7 @@ impl Mesh {
     }
 
     /// Asks the node.
+    #[net_task::boxed(?Send)]
     pub async fn ask(&self, question: Query) -> Result<Value, Failure> {
         if self.asks_itself()
             && let Some(answer) = answer(&self.node, &question)
@@ -96,6 +97,7 @@ impl Mesh {
     }
 
     /// The names of the machines, by the ids of their nodes. Nodes of older versions know none.
+    #[net_task::boxed(?Send)]
     pub async fn machines(&self) -> BTreeMap<NodeId, String> {
         let machines = self.ask(Query::Machines).await.unwrap_or_default();
         let machines = machines.as_object().into_iter().flatten();
@@ -104,6 +106,7 @@ impl Mesh {
     }
 
     /// The node's answer to a question about the health of the mesh, once it has counted all copies.
+    #[net_task::boxed(?Send)]
     pub async fn verdict(
         &self,
         question: &Question,
@@ -114,6 +117,7 @@ impl Mesh {
     }
 
     /// What all nodes offer, or those that a predicate matches.
+    #[net_task::boxed(?Send)]
     pub async fn offers(&self, only: Option<&str>) -> Result<Vec<Value>, Failure> {
         let (mut rows, mut from) = (Vec::new(), String::new());
         loop {
@@ -132,6 +136,7 @@ impl Mesh {
 
     /// The node of the mesh with this name, on the machine with it, or whose node id or identity begins so, and
     /// its addresses.
+    #[net_task::boxed(?Send)]
     pub async fn resolve(&self, text: &str) -> Result<PeerAddr, Failure> {
         if let Some(named) = self.names.get(text) {
             return Ok(PeerAddr { relays: self.relays(), ..named.clone() });
@@ -184,6 +189,7 @@ impl Mesh {
     }
 
     /// Makes a session with a node of the mesh, through another one if it is named.
+    #[net_task::boxed(?Send)]
     pub async fn reach(&self, target: &str, via: Option<&str>) -> Result<NodeId, Failure> {
         let mut peer = self.resolve(target).await?;
         let id = peer.entity_id.node_id();

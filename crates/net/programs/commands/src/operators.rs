@@ -238,6 +238,7 @@ fn row(admin: &Admin, name: &str) -> Value {
 }
 
 /// Runs a command about operators.
+#[net_task::boxed(?Send)]
 pub async fn run(
     mesh: &Mesh,
     signer: &Signer,

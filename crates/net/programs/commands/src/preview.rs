@@ -54,6 +54,7 @@ pub(crate) fn named(names: &[String], one: &str) -> String {
 
 impl Preview {
     /// Asks the mesh. Fails if a daemon or a log of the command does not exist.
+    #[net_task::boxed(?Send)]
     pub async fn of(
         mesh: &Mesh,
         admin: &Admin,
@@ -119,6 +120,7 @@ impl Preview {
     }
 
     /// The same for a drain, which is a cordon and a request to the node.
+    #[net_task::boxed(?Send)]
     pub async fn of_drain(
         mesh: &Mesh,
         admin: &Admin,

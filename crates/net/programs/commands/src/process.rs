@@ -47,6 +47,7 @@ impl Process {
     }
 
     /// Waits for the end of the command, which gets the signals that this process gets.
+    #[net_task::boxed(?Send)]
     pub async fn end(&mut self, signals: &mut Signals) -> Result<u8, Failure> {
         loop {
             tokio::select! {
@@ -66,6 +67,7 @@ impl Process {
     }
 
     /// Asks the command to end, and kills what is left of it after ten seconds.
+    #[net_task::boxed(?Send)]
     pub async fn stop(mut self, signals: &mut Signals) -> Result<u8, Failure> {
         let last = Instant::now() + GRACE;
         self.job.send(Signal::TERM);

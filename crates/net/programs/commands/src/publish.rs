@@ -121,6 +121,7 @@ pub async fn publish(mesh: &Mesh, options: &Publish, printer: &Printer) -> Resul
 }
 
 /// `sub`.
+#[net_task::boxed(?Send)]
 pub async fn subscribe(mesh: &Mesh, options: &Subscribe, printer: &Printer) -> Result<(), Failure> {
     let group = SubscribeOptions { group: options.group.clone(), ..SubscribeOptions::default() };
     let (mut stopped, closed) = (pin!(stop_signal()), output_closed());

@@ -35,6 +35,7 @@ pub struct QueryOptions {
 }
 
 /// Asks a node of a mesh without tokens.
+#[net_task::boxed(?Send)]
 pub async fn run(mesh: &Mesh, options: &QueryOptions, printer: &Printer) -> Result<(), Failure> {
     let ask = async |query| Answer::ask(&mesh.node, mesh.gate.node(), None, &query).await;
     run_with(ask, mesh.work_time.unwrap_or(DEFAULT_QUERY_TIME), options, printer).await

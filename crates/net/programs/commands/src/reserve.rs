@@ -98,6 +98,7 @@ async fn acquire(mesh: &Mesh, options: &Reserve, printer: &Printer) -> Result<Cl
 }
 
 /// Runs a command in this node's turn. Fails with the exit code of the command.
+#[net_task::boxed(?Send)]
 pub async fn reserve(mesh: &Mesh, options: &Reserve, printer: &Printer) -> Result<(), Failure> {
     let (program, arguments) =
         options.command.split_first().ok_or_else(|| Failure::usage("name a command after --"))?;
@@ -132,6 +133,7 @@ pub async fn reserve(mesh: &Mesh, options: &Reserve, printer: &Printer) -> Resul
 }
 
 /// Lists the holder of each resource, and then the nodes that wait for it.
+#[net_task::boxed(?Send)]
 pub async fn reservations(mesh: &Mesh, printer: &Printer) -> Result<(), Failure> {
     catch_up(mesh).await?;
     let offers: BTreeMap<NodeId, _> = mesh.node.offers().into_iter().collect();

@@ -8,8 +8,8 @@ mod methods;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use futures_util::future::select_ok;
-use futures_util::{FutureExt, TryFutureExt};
 use net_node::{Client, NO_MATCH, NodeId, RpcError, Status, Verb, parse_condition};
 use serde_json::Value;
 
@@ -68,8 +68,7 @@ async fn at_any<T, F: Future<Output = Result<T, RpcError>>>(
     while !nodes.is_empty() {
         // Some may be gone without a word.
         let tried = nodes.iter().take(TRIED_NODES).enumerate();
-        let reached =
-            tried.map(|(at, node)| mesh.reach(node, None).map_ok(move |peer| (at, peer)).boxed());
+        let reached = tried.map(|(at, node)| mesh.reach(node, None).map_ok(move |peer| (at, peer)));
         let (at, peer) = select_ok(reached).await?.0;
         nodes.remove(at);
         match ask(peer).await {
@@ -175,6 +174,7 @@ async fn stream(
 }
 
 /// Runs a command about services.
+#[net_task::boxed(?Send)]
 pub async fn run(mesh: &Mesh, command: &RpcCommand, printer: &Printer) -> Result<(), Failure> {
     match command {
         RpcCommand::Ls(search) => methods::ls(mesh, search, printer).await,

@@ -17,6 +17,7 @@ pub fn stop_signals() -> Result<StopSignals, Failure> {
 }
 
 /// Waits until the process is told to stop. From then on, a second Ctrl-C ends it at once.
+#[net_task::boxed(?Send)]
 pub async fn stop_signal() -> Result<(), Failure> {
     stop_signals()?.recv().await;
     Ok(())
@@ -24,6 +25,7 @@ pub async fn stop_signal() -> Result<(), Failure> {
 
 /// Waits until no program reads stdout any more, as after `| head -1`. A command that follows events would
 /// otherwise hear of it with its next output.
+#[net_task::boxed(?Send)]
 pub async fn output_closed() {
     let (closed, hears) = oneshot::channel();
     let watch = move || {
@@ -49,6 +51,7 @@ pub async fn output_closed() {
 }
 
 /// Waits until a command that follows events is to end: it is told to stop, or its output is not read any more.
+#[net_task::boxed(?Send)]
 pub async fn until_stopped() -> Result<(), Failure> {
     tokio::select! {
         stopped = stop_signal() => stopped,
@@ -58,6 +61,7 @@ pub async fn until_stopped() -> Result<(), Failure> {
 
 /// Waits until the process is told to stop, which is a failure: the command has not finished. The caller then
 /// drops its calls, so that nodes stop working on them.
+#[net_task::boxed(?Send)]
 pub async fn aborted_by_signal() -> Result<(), Failure> {
     stop_signal().await?;
     Err(Failure::other("stopped before the command finished"))

@@ -176,6 +176,7 @@ impl Node {
 
     /// Subscribes to a channel at all nodes that publish it, also at those that come later. With a slash at the
     /// end of the name, subscribes to all channels below it.
+    #[net_task::boxed]
     pub async fn subscribe(&self, channel: &str) -> Result<Subscription, Error> {
         // Publishers may come later: there is nothing to wait for.
         let options = SubscribeOptions { wait: Duration::ZERO, ..SubscribeOptions::default() };

@@ -60,6 +60,7 @@ impl Node {
     }
 
     /// Joins the mesh of a node by its address, `IDENTITY@HOST:PORT`, and keeps a session with it.
+    #[net_task::boxed]
     pub async fn connect(&self, address: &str) -> Result<NodeId, Error> {
         let parsed = address.split_once('@');
         let parsed = parsed.and_then(|(id, place)| Some((id.parse::<EntityId>().ok()?, place)));
@@ -82,7 +83,7 @@ impl Node {
         })?;
         if self.kept().peers.insert(peer) {
             let mesh = mesh.clone();
-            tokio::spawn(async move { mesh.keep_session(peer).await });
+            net_task::spawn(async move { mesh.keep_session(peer).await });
         }
         Ok(peer)
     }

@@ -98,7 +98,7 @@ impl Neighbours {
             if !self.known.contains_key(entity) {
                 self.mesh.add_peer(PeerAddr::direct(*entity, *addr));
                 let (mesh, peer) = (self.mesh.clone(), entity.node_id());
-                let keeping = tokio::spawn(async move { mesh.keep_session(peer).await });
+                let keeping = net_task::spawn(async move { mesh.keep_session(peer).await });
                 self.known.insert(*entity, (*addr, keeping.abort_handle()));
             }
         }

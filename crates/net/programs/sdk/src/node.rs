@@ -179,6 +179,7 @@ impl WeakNode {
 static OPEN: Mutex<Vec<(u32, Weak<Inner>)>> = Mutex::new(Vec::new());
 
 /// Closes all nodes of this process, which deliver what was published. For the end of a program.
+#[net_task::boxed]
 pub async fn close_all() {
     let open = std::mem::take(&mut *lock(&OPEN));
     let own = open.iter().filter(|(process, _)| *process == std::process::id());
@@ -201,6 +202,7 @@ impl Drop for Inner {
 impl Node {
     /// Joins the mesh of this machine. If no node runs here, starts the mesh; other programs then find it
     /// through this one. Runs on the present tokio runtime.
+    #[net_task::boxed]
     pub async fn start(options: StartOptions) -> Result<Self, Error> {
         let machine = Machine::find(options.config_dir, None, Profile::default())?;
         let (identity, claim) = match (&options.identity, &options.storage) {
@@ -222,12 +224,12 @@ impl Node {
         let node = Self::new(&mesh, stored, claim, None);
         node.inner.machine.get_or_init(|| machine.clone());
         let (followed, secrets) = (mesh.clone(), machine.clone());
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             secrets.follow_secret(&followed, |text| tracing::info!("{text}")).await;
         });
         let mut neighbours = Neighbours::new(mesh, machine);
         neighbours.join().await?;
-        *lock(&node.inner.neighbours) = Some(tokio::spawn(neighbours.follow()));
+        *lock(&node.inner.neighbours) = Some(net_task::spawn(neighbours.follow()));
         if node.inner.stored.is_some() {
             node.is_needed();
         }
@@ -380,6 +382,7 @@ impl Node {
 
     /// Waits for a second at most until subscribers have what was published, then ends the node. Returns how
     /// many bytes they did not acknowledge. The end continues if this future is dropped.
+    #[net_task::boxed]
     pub async fn close(&self) -> usize {
         let begin = || {
             self.inner.is_closed.store(true, Ordering::Relaxed);

@@ -134,7 +134,7 @@ impl Operator {
         Ok(Running {
             child,
             results: BufReader::new(results),
-            errors: tokio::spawn(last_bytes(errors)),
+            errors: net_task::spawn(last_bytes(errors)),
         })
     }
 }

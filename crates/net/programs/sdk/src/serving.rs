@@ -35,7 +35,7 @@ operations! {
                 let mut end = Box::pin(task.end());
                 // Languages do not wait for daemons that leave.
                 if end.as_mut().now_or_never().is_none() {
-                    tokio::spawn(end);
+                    net_task::spawn(end);
                 }
             }
             Ok(())

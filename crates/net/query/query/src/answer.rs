@@ -46,6 +46,7 @@ fn invalid() -> Failure {
 
 impl Answer {
     /// Sends a query to a node, and waits until that has planned it.
+    #[net_task::boxed]
     pub async fn ask(
         node: &MeshNode,
         peer: NodeId,
@@ -77,6 +78,7 @@ impl Answer {
     }
 
     /// The next rows, each with a value for each column. `None` after the last row; ask no further then.
+    #[net_task::boxed]
     pub async fn next_rows(&mut self) -> Result<Option<Vec<Vec<Value>>>, Failure> {
         match self.next_part().await? {
             Output::Rows(rows) => serde_json::from_str(&rows).map_err(|_| invalid()),

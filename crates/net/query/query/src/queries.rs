@@ -87,6 +87,7 @@ impl Queries {
     }
 
     /// Runs an engine for a connection, until one of them ends.
+    #[net_task::boxed]
     pub async fn connect(&self, caller: Credentials, connection: Connection) -> QueryResult<()> {
         let (slot, tables) = self.admit(&caller).await?;
         let mut session = Session::new(self, caller, &slot);

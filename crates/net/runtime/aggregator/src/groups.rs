@@ -81,7 +81,7 @@ impl Groups {
             return false;
         }
         let (groups, group) = (self.clone(), name.to_owned());
-        let task = tokio::spawn(async move {
+        let task = net_task::spawn(async move {
             let mut ticks = tokio::time::interval(settings.interval());
             loop {
                 ticks.tick().await;

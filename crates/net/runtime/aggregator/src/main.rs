@@ -72,7 +72,7 @@ async fn run(cli: &Cli) -> Result<(), String> {
     for (id, place) in joined {
         node.add_peer_at(id, place);
         let node = node.clone();
-        tokio::spawn(async move { node.keep_session(id.node_id()).await });
+        net_task::spawn(async move { node.keep_session(id.node_id()).await });
     }
     let served = Registry::serve(&node, &settings).map_err(|error| error.to_string())?;
     // Before anybody can know that the node runs.

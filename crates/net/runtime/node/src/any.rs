@@ -200,6 +200,7 @@ fn no_route(service: &ServiceName, only: Option<&Predicate>, error: Unavailable)
 
 impl MeshNode {
     /// Calls a service at one of the nodes that answer it, and at another one if that fails as the plan allows.
+    #[net_task::boxed]
     pub async fn call_any(
         &self,
         service: &ServiceName,

@@ -44,6 +44,7 @@ impl MeshNode {
 
     /// Asks a node for the names of its channels that this node may subscribe to without a token, and waits for
     /// each answer for `time` at most.
+    #[net_task::boxed]
     pub async fn channels_of(
         &self,
         node: NodeId,

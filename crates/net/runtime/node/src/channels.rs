@@ -244,6 +244,7 @@ impl MeshNode {
     /// Subscribes to a channel at every node that publishes it, or with a slash at the end of the name to every
     /// channel below it; this node and nodes that come later are among them. Waits for the first publisher, but
     /// no longer than [`SubscribeOptions::wait`].
+    #[net_task::boxed]
     pub async fn subscribe(
         &self,
         channel: &str,

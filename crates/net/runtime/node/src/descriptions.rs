@@ -149,6 +149,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Option<(ServiceName, Handler)> {
 
 impl MeshNode {
     /// Fetches the description of a method, such as `greeter.hello`, from a node that serves it.
+    #[net_task::boxed]
     pub async fn description(
         &self,
         peer: NodeId,

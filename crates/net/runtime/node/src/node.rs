@@ -146,6 +146,7 @@ impl MeshNode {
 
     /// Waits until a peer says nothing for three heartbeats although it should. One that rests is asked, so
     /// that its end shows soon.
+    #[net_task::boxed]
     pub async fn silence(&self, peer: NodeId) {
         loop {
             let now = self.shared.now();
@@ -238,6 +239,7 @@ impl MeshNode {
     }
 
     /// Waits for a session with a peer, dialling it if there is none.
+    #[net_task::boxed]
     pub async fn connect(&self, addr: &PeerAddr) -> Result<NodeId, ConnectError> {
         self.shared.lock().mesh.endpoint_mut().add_peer(addr.clone())?;
         let peer = addr.entity_id.node_id();
@@ -275,6 +277,7 @@ impl MeshNode {
 
     /// Has a session with a peer that [`MeshNode::add_peer`] or [`MeshNode::add_peer_at`] knows, and another
     /// one whenever it ends, until the node shuts down.
+    #[net_task::boxed]
     pub async fn keep_session(&self, peer: NodeId) {
         let mut backoff = Backoff::new((KEEP_SESSION_RETRY, KEEP_SESSION_RETRY_MAX));
         let mut networks = self.shared.networks.subscribe();
@@ -323,6 +326,7 @@ impl MeshNode {
     /// Takes nothing new, waits for [`MeshConfig::linger`] at most until the peers have what they were sent,
     /// replies to their calls among it, then tells them, fails what is open and stops the driver. Returns what
     /// they did not acknowledge.
+    #[net_task::boxed]
     pub async fn shutdown(&self) -> Undelivered {
         self.shared.lock().begin_end(self.shared.now());
         // What is left after the time is counted below.

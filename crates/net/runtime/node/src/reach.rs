@@ -136,6 +136,7 @@ fn is_local(ip: IpAddr, interfaces: &[if_addrs::Interface]) -> bool {
 impl MeshNode {
     /// Asks a neighbour outside of the local networks to reach this node at an address, from where the node
     /// has sent nothing. `None` if none can tell.
+    #[net_task::boxed]
     pub async fn is_reached_at(&self, addr: SocketAddr) -> Option<bool> {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
         let mut peers = self.peers();

@@ -163,6 +163,7 @@ impl Drop for MeshStream {
 
 impl MeshNode {
     /// Opens a stream to a peer that is connected or that [`MeshNode::add_peer`] knows.
+    #[net_task::boxed]
     pub async fn open_stream(
         &self,
         peer: NodeId,

@@ -112,6 +112,7 @@ pub struct Gateways {
 
 impl Gateways {
     /// Maps a port, or renews what `lease` stands for.
+    #[net_task::boxed]
     pub async fn map(
         &self,
         lease: Option<Lease>,
@@ -276,6 +277,7 @@ impl Gateways {
     }
 
     /// Removes a mapping. One that the gateway does not remove ends by itself.
+    #[net_task::boxed]
     pub async fn remove(&self, lease: Lease, mapping: Mapping) {
         let port = NonZeroU16::new(mapping.port);
         let (udp, timeouts) = (InternetProtocol::Udp, Some(self.timeouts()));

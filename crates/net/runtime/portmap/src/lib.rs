@@ -71,11 +71,12 @@ impl PortMap {
             lease: None,
             file: RecordFile(file),
         };
-        let task = tokio::spawn(work.run(find, stopped));
+        let task = net_task::spawn(work.run(find, stopped));
         Self { mapper, stop, task }
     }
 
     /// Removes the mapping. Call it before the node shuts down.
+    #[net_task::boxed]
     pub async fn end(self) {
         drop(self.stop);
         // A panic of the task was told when it happened.

@@ -111,7 +111,7 @@ impl Reconciler {
                 let _ = tokio::time::timeout(pause, conditions.changed()).await;
             }
         };
-        Running(tokio::spawn(look).abort_handle())
+        Running(net_task::spawn(look).abort_handle())
     }
 
     /// What operators want of the nodes now.

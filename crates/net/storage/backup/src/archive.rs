@@ -71,6 +71,7 @@ async fn is_new(objects: &Objects) -> Result<bool> {
 
 impl Archive {
     /// Opens an archive. Writes nothing.
+    #[net_task::boxed]
     pub async fn open(objects: Objects, key: BackupKey) -> Result<Self> {
         let archive = Self { objects, key };
         let config = archive.read(CONFIG).await?;
@@ -99,6 +100,7 @@ impl Archive {
     }
 
     /// Opens an archive, or begins one in an empty location. Returns whether it is new.
+    #[net_task::boxed]
     pub async fn open_or_create(objects: Objects, key: BackupKey) -> Result<(Self, bool)> {
         let is_new = is_new(&objects).await?;
         if is_new {
@@ -110,6 +112,7 @@ impl Archive {
     }
 
     /// The key in a file. Only a new archive gets a new key, if the file is missing.
+    #[net_task::boxed]
     pub async fn key_for(objects: &Objects, file: &Path) -> Result<BackupKey> {
         if is_new(objects).await? { BackupKey::load_or_create(file) } else { BackupKey::load(file) }
     }
@@ -125,6 +128,7 @@ impl Archive {
     }
 
     /// The ids of all backups, oldest first.
+    #[net_task::boxed]
     pub async fn ids(&self) -> Result<Vec<String>> {
         ids(&self.objects).await
     }
@@ -146,6 +150,7 @@ impl Archive {
     }
 
     /// All backups, oldest first. A backup whose manifest is damaged has only its id.
+    #[net_task::boxed]
     pub async fn list(&self) -> Result<Vec<(String, Option<Manifest>)>> {
         let read = |id: String| async move { self.manifest(&id).await.map(|found| (id, found)) };
         let mut all: Vec<_> =
@@ -161,6 +166,7 @@ impl Archive {
 
     /// A backup by its id, or the newest one. A damaged backup is an error: an older one is not taken silently.
     /// So are backups of several origins without an id: the newest may be that of a test.
+    #[net_task::boxed]
     pub async fn find(&self, id: Option<&str>) -> Result<Manifest> {
         let all = self.list().await?;
         let newest: BTreeMap<_, _> =
@@ -206,6 +212,7 @@ impl Archive {
     }
 
     /// Removes backups, all or none if an id is unknown. [`Archive::prune`] frees their space.
+    #[net_task::boxed]
     pub async fn remove(&self, ids: &[String]) -> Result<()> {
         let known = self.ids().await?;
         if let Some(id) = ids.iter().find(|id| !known.contains(id)) {

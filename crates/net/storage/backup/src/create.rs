@@ -82,6 +82,7 @@ impl Reading<'_> {
 
 impl Backup {
     /// Begins a backup. Waits while old backups are being removed.
+    #[net_task::boxed]
     pub async fn begin(archive: &Archive, progress: Arc<Progress>) -> Result<Self> {
         let lock = archive.lock_shared().await?;
         if archive.read(CONFIG).await? != Some(archive.config()) {
@@ -97,6 +98,7 @@ impl Backup {
     }
 
     /// Copies logs, daemons and blobs. After an error it can be called again, and continues.
+    #[net_task::boxed]
     pub async fn copy(&self, source: &Source) -> Result<Manifest> {
         let origin = source.secret.derive(b"net-backup-origin-v1", &source.era.to_le_bytes());
         let manifest = Manifest {
@@ -124,6 +126,7 @@ impl Backup {
     }
 
     /// Stores the result of [`Backup::copy`]. The backup exists from then on.
+    #[net_task::boxed]
     pub async fn commit(self, mut manifest: Manifest) -> Result<Manifest> {
         self.writer.flush().await?;
         manifest.added_bytes = self.writer.added_bytes.load(Ordering::Relaxed);

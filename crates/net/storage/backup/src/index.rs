@@ -209,7 +209,7 @@ impl Index {
         Ok(if slot.len <= SMALL_CHUNK_BYTES {
             open()
         } else {
-            tokio::task::spawn_blocking(open).await?
+            net_task::spawn_blocking(open).await?
         })
     }
 

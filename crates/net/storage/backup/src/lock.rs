@@ -82,7 +82,7 @@ impl Lock {
         let name = format!("{LOCKS}/{}", random_id());
         holder.write(archive, &name).await?;
         let (own, beat) = (archive.clone(), format!("{name}.beat"));
-        let beat = tokio::spawn(async move {
+        let beat = net_task::spawn(async move {
             loop {
                 sleep(BEAT).await;
                 // If the lock is broken for that, its holder finds out.

@@ -84,6 +84,7 @@ impl Archive {
     }
 
     /// Deletes the data that no backup needs. Backups that begin meanwhile wait.
+    #[net_task::boxed]
     pub async fn prune(&self) -> Result<Pruned> {
         let Some(lock) = self.lock_exclusive().await? else { return Ok(Pruned::Busy) };
         let freed = self.prune_with(&lock).await;
@@ -93,6 +94,7 @@ impl Archive {
 
     /// Removes the backups before the newest `count` complete ones that are like `new`: of its origin, and
     /// scheduled or not. Then prunes. Returns the ids of the removed backups.
+    #[net_task::boxed]
     pub async fn keep(&self, new: &Manifest, count: usize) -> Result<(Vec<String>, Pruned)> {
         let all = self.list().await?.into_iter().filter_map(|(_, manifest)| manifest);
         let removed = surplus(all.collect(), new, count);

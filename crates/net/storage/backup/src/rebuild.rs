@@ -150,6 +150,7 @@ impl Rebuild {
     }
 
     /// Notes that all data is there. Returns lines for the operator.
+    #[net_task::boxed]
     pub async fn finish(self) -> Result<Vec<String>> {
         let renamed = std::fs::rename(self.folder.join(RESTORING), self.folder.join(RESTORED));
         renamed

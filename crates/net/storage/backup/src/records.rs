@@ -83,6 +83,7 @@ impl RecordWriter {
     }
 
     /// Ends the list.
+    #[net_task::boxed]
     pub async fn finish(mut self) -> Result<Tree> {
         let (bytes, mut depth) = (self.bytes, 0);
         self.end_chunk().await?;

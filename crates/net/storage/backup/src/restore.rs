@@ -37,6 +37,7 @@ pub struct Restore {
 
 impl Restore {
     /// Opens a backup by its id, or the newest one.
+    #[net_task::boxed]
     pub async fn open(archive: &Archive, id: Option<&str>) -> Result<Self> {
         let lock = archive.lock_to_read().await;
         let manifest = archive.find(id).await?;
@@ -46,6 +47,7 @@ impl Restore {
     }
 
     /// Lets old backups be removed again at once.
+    #[net_task::boxed]
     pub async fn close(self) {
         if let Some(lock) = self.lock {
             lock.release().await;
@@ -104,6 +106,7 @@ impl Restore {
     }
 
     /// Stores a blob of the backup, and keeps it by a name. Run it within [`Blobs::uploading`].
+    #[net_task::boxed]
     pub async fn blob(&self, blobs: &Blobs, hash: BlobHash, name: &str) -> Result<()> {
         self.store(&blobs.for_system(), hash, &[KeepOptions::named(name)]).await
     }
@@ -203,6 +206,7 @@ impl Restore {
 
     /// Restores one log into a running mesh, as a new log with the name `new`. Returns its first and its next
     /// sequence number.
+    #[net_task::boxed]
     pub async fn log(
         &self,
         logs: &Logs,

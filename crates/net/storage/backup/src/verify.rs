@@ -71,7 +71,7 @@ async fn check_pack(
         let is_sound = has_list && damaged.is_empty();
         (damaged, is_sound)
     };
-    Ok(tokio::task::spawn_blocking(check).await?)
+    Ok(net_task::spawn_blocking(check).await?)
 }
 
 /// What a check has found, for a repair.
@@ -141,6 +141,7 @@ impl Archive {
     }
 
     /// Reads all files. It changes no backup.
+    #[net_task::boxed]
     pub async fn verify(&self, progress: &Progress) -> Result<Verified> {
         let lock = self.lock_to_read().await;
         let found = self.check(progress, false).await;
@@ -152,6 +153,7 @@ impl Archive {
 
     /// Verifies, and writes damaged files again from the sound parts of the archive. Damaged chunks are
     /// dropped, so that the next backup stores them again. Returns the findings from before the repair.
+    #[net_task::boxed]
     pub async fn repair(&self, progress: &Progress) -> Result<Verified> {
         let busy =
             || BackupError::Interrupted(format!("another process uses {self}; try again later"));

@@ -37,8 +37,7 @@ pub(crate) struct Writer {
 
 async fn upload(archive: Archive, chunks: Chunks) -> Result<u64> {
     let key = archive.key.clone();
-    let (pack, file, index) =
-        tokio::task::spawn_blocking(move || Pack::build(&key, &chunks)).await?;
+    let (pack, file, index) = net_task::spawn_blocking(move || Pack::build(&key, &chunks)).await?;
     let bytes = (file.len() + index.len()) as u64;
     archive.objects.put(&pack.name(), file).await?;
     archive.objects.put(&pack.index_name(), index).await?;

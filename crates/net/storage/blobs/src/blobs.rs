@@ -127,6 +127,7 @@ impl Blobs {
 
     /// The same blobs for storing new ones: through another node if this one is short of room and others are
     /// not.
+    #[net_task::boxed]
     pub async fn with_room(&self) -> Self {
         match self.ask::<_, Usage>("usage", &()).await {
             Ok(own) if own.is_short() => {}
@@ -214,8 +215,13 @@ impl Blobs {
 
     /// Sends all that can be read, which nothing keeps yet: nodes may remove it after a day.
     pub async fn send(&self, input: impl Read + Send + 'static) -> Result<Part, BlobError> {
+        self.send_boxed(Box::new(input)).await
+    }
+
+    #[net_task::boxed]
+    async fn send_boxed(&self, input: Box<dyn Read + Send>) -> Result<Part, BlobError> {
         let (tell, mut pieces) = mpsc::channel(1);
-        tokio::task::spawn_blocking(move || cut(input, &tell));
+        net_task::spawn_blocking(move || cut(input, &tell));
         let (mut builder, mut sending) = (Builder::default(), FuturesUnordered::new());
         loop {
             tokio::select! {
@@ -257,12 +263,22 @@ impl Blobs {
         input: impl Read + Send + 'static,
         options: &KeepOptions,
     ) -> Result<Stored, BlobError> {
+        self.put_boxed(Box::new(input), options).await
+    }
+
+    #[net_task::boxed]
+    async fn put_boxed(
+        &self,
+        input: Box<dyn Read + Send>,
+        options: &KeepOptions,
+    ) -> Result<Stored, BlobError> {
         check(&options.name)?;
         self.uploading(async { self.keep_part(self.send(input).await?, options).await }).await
     }
 
     /// Joins parts that are stored already, one after the other. Nothing keeps the result yet. Data is copied
     /// only if the node lacks parts, which it then keeps by `options`.
+    #[net_task::boxed]
     pub async fn join(&self, parts: &[Part], options: &KeepOptions) -> Result<Part, BlobError> {
         check(&options.name)?;
         for parts in parts.chunks(MAX_ASKED_PIECES) {
@@ -290,12 +306,14 @@ impl Blobs {
     }
 
     /// Keeps what [`Blobs::send`] or [`Blobs::join`] has stored.
+    #[net_task::boxed]
     pub async fn keep_part(&self, data: Part, options: &KeepOptions) -> Result<Stored, BlobError> {
         let nodes = self.keep(data.hash, options).await?;
         Ok(Stored { hash: data.hash, data, nodes })
     }
 
     /// Keeps a blob that is on any node, by one more name. Returns the nodes that have stored it.
+    #[net_task::boxed]
     pub async fn keep(
         &self,
         blob: BlobHash,
@@ -336,6 +354,7 @@ impl Blobs {
 
     /// Releases a name of a blob, or all. Returns the number of nodes that kept it, and those that do not
     /// answer: they hear of it when they return.
+    #[net_task::boxed]
     pub async fn release(
         &self,
         blob: BlobHash,
@@ -380,6 +399,7 @@ impl Blobs {
 
     /// All blobs that nodes keep, by hash, and the nodes that do not answer: blobs that only they have are
     /// missing.
+    #[net_task::boxed]
     pub async fn list(&self) -> Result<(Vec<BlobInfo>, Vec<NodeId>), BlobError> {
         let (mut blobs, mut silent, mut after) = (Vec::new(), Vec::new(), None);
         loop {
@@ -396,11 +416,13 @@ impl Blobs {
     }
 
     /// A blob, if a node that answers keeps it.
+    #[net_task::boxed]
     pub async fn info(&self, blob: BlobHash) -> Result<Option<BlobInfo>, BlobError> {
         self.ask("info", &blob).await
     }
 
     /// The blobs of a list that are lost for certain: all nodes answer, and they have no good copy.
+    #[net_task::boxed]
     pub async fn lost(&self, blobs: &[BlobHash]) -> Result<Vec<BlobHash>, BlobError> {
         let mut lost = Vec::new();
         for page in blobs.chunks(crate::protocol::PAGE) {
@@ -411,6 +433,7 @@ impl Blobs {
 
     /// Removes pieces that no kept blob needs from all nodes, or only counts them. Pieces that were stored
     /// within `age` stay: they may belong to a blob that is being sent.
+    #[net_task::boxed]
     pub async fn collect(
         &self,
         age: Duration,
@@ -423,24 +446,28 @@ impl Blobs {
 
     /// Has each node read all its blobs now, and repair the damaged ones. Returns the number of each node's
     /// pass; [`Blobs::usage`] tells how far they are.
+    #[net_task::boxed]
     pub async fn scrub(&self) -> Result<BTreeMap<NodeId, Result<u64, BlobError>>, BlobError> {
         let answers: NodeResults<_> = self.ask("scrub-all", &()).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
     /// What each node stores.
+    #[net_task::boxed]
     pub async fn usage(&self) -> Result<BTreeMap<NodeId, Result<Usage, BlobError>>, BlobError> {
         let answers: NodeResults<_> = self.ask("usage-all", &()).await?;
         Ok(answers.into_iter().map(|(node, answer)| (NodeId(node), answer)).collect())
     }
 
     /// The policies, by the prefixes of the names that they apply to.
+    #[net_task::boxed]
     pub async fn policies(&self) -> Result<BTreeMap<String, Policy>, BlobError> {
         self.ask("policies", &()).await
     }
 
     /// Sets or removes the policy of the names with a prefix. Fails if the nodes are too few for its code.
     /// Returns the nodes that do not answer: they hear of it when they return.
+    #[net_task::boxed]
     pub async fn set_policy(
         &self,
         prefix: &str,
@@ -452,11 +479,13 @@ impl Blobs {
     }
 
     /// Has the nodes of a mesh forget a node that is gone for good, so that uploads no longer count it.
+    #[net_task::boxed]
     pub async fn forget_node(&self, node: NodeId) -> Result<(), BlobError> {
         self.ask("forget-all", &node.0).await
     }
 
     /// Where each node that stores blobs runs: its zone and its machine.
+    #[net_task::boxed]
     pub async fn locations(&self) -> Result<BTreeMap<NodeId, Location>, BlobError> {
         let all: Vec<(u64, Option<String>, Option<String>)> = self.ask("locations", &()).await?;
         Ok(all
@@ -466,6 +495,7 @@ impl Blobs {
     }
 
     /// A piece of a blob, whose hash is right, and whether it is a node of the tree.
+    #[net_task::boxed]
     pub async fn piece(&self, blob: BlobHash, piece: BlobHash) -> BlobResult<(Bytes, bool)> {
         let get = Get { blob, piece, is_routed: true, shard: None };
         let bytes: Option<Bytes> = self.ask("get", &get).await?;

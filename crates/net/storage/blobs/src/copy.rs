@@ -24,17 +24,20 @@ pub struct ListPage {
 
 impl Blobs {
     /// The blobs after a hash.
+    #[net_task::boxed]
     pub async fn list_page(&self, after: Option<BlobHash>) -> BlobResult<ListPage> {
         let Listed { blobs, next, silent } = self.ask("list", &after).await?;
         Ok(ListPage { blobs, next, silent })
     }
 
     /// Whether the node has a piece, and all pieces below it.
+    #[net_task::boxed]
     pub async fn has_piece(&self, piece: BlobHash) -> BlobResult<bool> {
         Ok(self.ask::<_, Vec<bool>>("have", &vec![piece]).await? == [true])
     }
 
     /// Stores a piece, which nothing keeps yet.
+    #[net_task::boxed]
     pub async fn put_piece(&self, bytes: Bytes, is_node: bool) -> BlobResult<()> {
         self.ask::<_, BlobHash>("put", &Put { is_node, bytes, team: self.team.clone() })
             .await
@@ -42,6 +45,7 @@ impl Blobs {
     }
 
     /// Like [`Blobs::keep`], but a majority of the nodes that exist is enough. Others get their copies later.
+    #[net_task::boxed]
     pub async fn keep_eventually(
         &self,
         blob: BlobHash,
@@ -51,6 +55,7 @@ impl Blobs {
     }
 
     /// Sets a policy even if the nodes are too few for it. It then applies once there are enough.
+    #[net_task::boxed]
     pub async fn set_policy_eventually(&self, prefix: &str, policy: Policy) -> BlobResult<()> {
         let request =
             SetPolicy { prefix: prefix.to_owned(), policy: Some(policy), is_eventual: true };

@@ -45,11 +45,13 @@ impl Inventory {
     }
 
     /// One unit for each blob, in their order, whether or not a node has it.
+    #[net_task::boxed]
     pub async fn units(&self, blobs: &[BlobHash]) -> Result<Page, String> {
         Ok(units(&*self.peers()?, blobs).await)
     }
 
     /// Units with these names for the blobs that no disk knows. The disks list the others.
+    #[net_task::boxed]
     pub async fn missing(&self, named: Vec<(BlobHash, String)>) -> Result<Page, String> {
         let mut page = self.units(&named.iter().map(|it| it.0).collect::<Vec<_>>()).await?;
         let units = std::mem::take(&mut page.units).into_iter().zip(named);
@@ -61,6 +63,7 @@ impl Inventory {
 
     /// Units for the names that keep their blob on no disk, although another name may. Each is called by its
     /// name and its hash, since a release needs the hash.
+    #[net_task::boxed]
     pub async fn missing_names(&self, named: Vec<(BlobHash, String)>) -> Result<Page, String> {
         let (peers, blobs) = (self.peers()?, named.iter().map(|it| it.0).collect::<Vec<_>>());
         let (found, silent) = known(&peers, &blobs).await;

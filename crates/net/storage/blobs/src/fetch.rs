@@ -131,7 +131,7 @@ impl Attempt<'_> {
         self.silent.extend(silent);
         let piece = self.piece;
         let decode = move || code.decode(&shards).filter(|bytes| piece.kind_of(bytes).is_some());
-        tokio::task::spawn_blocking(decode).await.ok()?
+        net_task::spawn_blocking(decode).await.ok()?
     }
 
     async fn run(&mut self, shard: Option<Shard>) -> Option<Bytes> {

@@ -181,13 +181,23 @@ impl Blobs {
     }
 
     /// Writes a blob to a stream. Returns its bytes.
-    pub async fn get(&self, blob: BlobHash, out: impl Write + Send) -> Result<u64, BlobError> {
+    pub async fn get(&self, blob: BlobHash, mut out: impl Write + Send) -> Result<u64, BlobError> {
+        self.get_into(blob, &mut out).await
+    }
+
+    #[net_task::boxed]
+    async fn get_into(
+        &self,
+        blob: BlobHash,
+        out: &mut (dyn Write + Send),
+    ) -> Result<u64, BlobError> {
         let root = self.file(blob).await?;
         self.read(blob, root, &mut Pipe(out)).await?;
         Ok(root.bytes)
     }
 
     /// Reads a blob into memory if it has at most `limit` bytes.
+    #[net_task::boxed]
     pub async fn get_bytes(&self, blob: BlobHash, limit: u64) -> Result<Vec<u8>, BlobError> {
         let root = self.file(blob).await?;
         if root.bytes > limit {
@@ -202,6 +212,7 @@ impl Blobs {
 
     /// Writes a blob to a new file, which appears once it is whole. A call that was cut off continues where it
     /// was when it is repeated. Returns its bytes.
+    #[net_task::boxed]
     pub async fn get_file(&self, blob: BlobHash, path: &Path) -> Result<u64, BlobError> {
         refuse_existing(path)?;
         let root = self.file(blob).await?;

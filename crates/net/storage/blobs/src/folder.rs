@@ -244,6 +244,7 @@ fn finish(root: &Path, list: &List) -> io::Result<()> {
 impl Blobs {
     /// Stores a folder with all that is in it: files, folders and links that stay in it. Without `options`,
     /// nothing keeps it, and nodes may remove it after a day.
+    #[net_task::boxed]
     pub async fn put_folder(
         &self,
         path: &Path,
@@ -303,6 +304,7 @@ impl Blobs {
     /// Writes a folder to a new place, where it appears once it is whole. With `replaces`, it takes the place
     /// of what is there. A call that was cut off continues where it was when it is repeated. Returns the number
     /// of files and their bytes.
+    #[net_task::boxed]
     pub async fn get_folder(
         &self,
         blob: BlobHash,

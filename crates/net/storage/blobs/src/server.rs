@@ -115,11 +115,13 @@ impl Default for StorageOptions {
 impl BlobStorage {
     /// Opens the blobs of a folder, which is created if it is missing, and offers to store others. The mesh
     /// finds this node within a second or two.
+    #[net_task::boxed]
     pub async fn start(node: &MeshNode, folder: &Path) -> Result<Self, BlobError> {
         Self::start_with(node, folder, StorageOptions::default()).await
     }
 
     /// The same with options.
+    #[net_task::boxed]
     pub async fn start_with(
         node: &MeshNode,
         folder: &Path,
@@ -131,7 +133,7 @@ impl BlobStorage {
             Store::open(own, &place, &settings)
                 .map(|store| (Roster::of(store.saved(ROSTER)), store))
         };
-        let opened = tokio::task::spawn_blocking(open).await;
+        let opened = net_task::spawn_blocking(open).await;
         let opened = opened.map_err(|error| BlobError::Storage(error.to_string()))?;
         let (roster, store) = opened.map_err(|error| {
             BlobError::Storage(format!("cannot open the blobs in {}: {error}", folder.display()))

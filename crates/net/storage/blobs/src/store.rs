@@ -148,7 +148,7 @@ impl Store {
         let closed = |error: tokio::sync::AcquireError| BlobError::Storage(error.to_string());
         let turn = self.at_work.clone().acquire_owned().await.map_err(closed)?;
         let store = self.clone();
-        let done = tokio::task::spawn_blocking(move || {
+        let done = net_task::spawn_blocking(move || {
             let _turn = turn;
             work(&store)
         });

@@ -43,6 +43,7 @@ pub struct Sweep {
 impl Sweep {
     /// Waits until it is time to look for blobs that are not needed: after `interval`, or within ten minutes if
     /// a node or a team is short of room.
+    #[net_task::boxed]
     pub async fn due(blobs: &Blobs, interval: Duration) -> Self {
         let until = Instant::now() + interval;
         loop {

@@ -10,7 +10,7 @@ impl Store {
     /// Tends the files on a thread of its own.
     pub(crate) fn tend(self: &Arc<Self>) {
         let store = self.clone();
-        tokio::task::spawn_blocking(move || {
+        net_task::spawn_blocking(move || {
             let tended = store.checked(store.segments.tend(Thoroughness::Light));
             if let Err(error) = store.check_after_loss().and(tended) {
                 tracing::warn!(target: "net::blobs", %error, "cannot tend the files of blobs; retrying");

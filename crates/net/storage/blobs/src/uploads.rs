@@ -66,8 +66,7 @@ impl Blobs {
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let id = RandomState::new().hash_one(());
-        let announce =
-            |is_over| async move { self.ask::<_, ()>("upload", &Upload { id, is_over }).await };
+        let announce = |is_over| self.announce(Upload { id, is_over });
         // A node of an older version does not know the question.
         if let Err(error @ BlobError::Unreachable(_)) = announce(false).await {
             return Err(error.into());
@@ -86,5 +85,10 @@ impl Blobs {
         // Otherwise the node forgets the upload by itself.
         let _ = timeout(FAREWELL, announce(true)).await;
         done
+    }
+
+    #[net_task::boxed]
+    async fn announce(&self, upload: Upload) -> Result<(), BlobError> {
+        self.ask("upload", &upload).await
     }
 }

@@ -88,6 +88,7 @@ impl NetDb {
     }
 
     /// The names of all collections of records.
+    #[net_task::boxed]
     pub async fn record_names(&self) -> Result<Vec<String>, DbError> {
         let logs = self.logs.names().await?;
         let names = logs.iter().filter_map(|log| log.strip_prefix(RECORDS));
@@ -111,6 +112,7 @@ impl NetDb {
     }
 
     /// All collections as they are, one after the other.
+    #[net_task::boxed]
     pub async fn snapshot(&self) -> Result<Bundle, DbError> {
         let mut states = vec![
             self.tasks().await?.0.snapshot().await?,
@@ -124,6 +126,7 @@ impl NetDb {
     }
 
     /// Replaces collections by those of a snapshot, which may be of another mesh. Others stay as they are.
+    #[net_task::boxed]
     pub async fn restore(&self, bundle: &Bundle) -> Result<(), DbError> {
         for state in &bundle.0 {
             match &state.name[..] {
@@ -144,6 +147,7 @@ impl NetDb {
     }
 
     /// Writes the rows of each collection as one event and drops all changes before it.
+    #[net_task::boxed]
     pub async fn compact(&self) -> Result<(), DbError> {
         self.tasks().await?.0.compact().await?;
         self.memories().await?.0.compact().await?;

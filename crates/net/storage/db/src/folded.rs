@@ -155,7 +155,7 @@ impl<F: Fold> Folded<F> {
         let place = RwLock::new(place);
         let shared = Arc::new(Shared { place, progress, waiters: Semaphore::new(MAX_WAITERS) });
         let file = options.file.clone();
-        let task = tokio::spawn(follow(shared.clone(), log.clone(), options, outdated));
+        let task = net_task::spawn(follow(shared.clone(), log.clone(), options, outdated));
         Self { shared, log: log.clone(), file, task }
     }
 
@@ -260,7 +260,7 @@ async fn save<F: Fold>(
     file: PathBuf,
 ) -> Result<(), SnapshotError> {
     let (shared, log) = (shared.clone(), log.to_owned());
-    let saved = tokio::task::spawn_blocking(move || {
+    let saved = net_task::spawn_blocking(move || {
         let state = shared.read(|place| place.save(&log))?;
         Bundle(vec![state]).write(&file)
     });

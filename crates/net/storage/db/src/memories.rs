@@ -183,6 +183,7 @@ impl Memories {
     }
 
     /// Stores a memory; [`Write::id`] is its number, or 0 if another node has deleted it already.
+    #[net_task::boxed]
     pub async fn create(
         &self,
         content: &str,
@@ -199,6 +200,7 @@ impl Memories {
     }
 
     /// Replaces the tags.
+    #[net_task::boxed]
     pub async fn retag(&self, id: u64, tags: &[String]) -> Result<Write, DbError> {
         self.exists_or_fail(id).await?;
         let retagged = Retagged { id, tags: Texts(tags.to_vec()) };
@@ -206,16 +208,19 @@ impl Memories {
     }
 
     /// Pins a memory.
+    #[net_task::boxed]
     pub async fn pin(&self, id: u64) -> Result<Write, DbError> {
         self.change(PINNED, id).await
     }
 
     /// Pins a memory no more.
+    #[net_task::boxed]
     pub async fn unpin(&self, id: u64) -> Result<Write, DbError> {
         self.change(UNPINNED, id).await
     }
 
     /// Deletes a memory.
+    #[net_task::boxed]
     pub async fn delete(&self, id: u64) -> Result<Write, DbError> {
         self.change(DELETED, id).await
     }
@@ -239,6 +244,7 @@ impl Memories {
     }
 
     /// Waits until this node has every memory that was written before this call, on any node.
+    #[net_task::boxed]
     pub async fn refresh(&self) -> Result<(), DbError> {
         self.0.refresh().await
     }

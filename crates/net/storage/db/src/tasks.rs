@@ -149,6 +149,7 @@ impl Tasks {
     }
 
     /// Creates a task; [`Write::id`] is its number, or 0 if another node has deleted it already.
+    #[net_task::boxed]
     pub async fn create(&self, title: &str) -> Result<Write, DbError> {
         if title.trim().is_empty() {
             return Err(DbError::Invalid("the title is empty".to_owned()));
@@ -160,6 +161,7 @@ impl Tasks {
     }
 
     /// Changes the title.
+    #[net_task::boxed]
     pub async fn rename(&self, id: u64, title: &str) -> Result<Write, DbError> {
         self.exists_or_fail(id).await?;
         let token = self.0.write(RENAMED, &Renamed { id, title: title.to_owned() }).await?;
@@ -167,12 +169,14 @@ impl Tasks {
     }
 
     /// Marks a task as done.
+    #[net_task::boxed]
     pub async fn complete(&self, id: u64) -> Result<Write, DbError> {
         self.exists_or_fail(id).await?;
         Ok(Write::new(id, self.0.write(COMPLETED, &Chosen { id }).await?))
     }
 
     /// Deletes a task.
+    #[net_task::boxed]
     pub async fn delete(&self, id: u64) -> Result<Write, DbError> {
         self.exists_or_fail(id).await?;
         Ok(Write::new(id, self.0.write(DELETED, &Chosen { id }).await?))
@@ -194,6 +198,7 @@ impl Tasks {
     }
 
     /// Waits until this node has every task that was written before this call, on any node.
+    #[net_task::boxed]
     pub async fn refresh(&self) -> Result<(), DbError> {
         self.0.refresh().await
     }

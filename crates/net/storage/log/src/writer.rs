@@ -97,7 +97,7 @@ pub(crate) fn start<D: Completion>(
             Some(std::thread::Builder::new().name("log".into()).spawn(run)?)
         }
         WriterDrive::Task(delay) => {
-            tokio::spawn(async move { run_task(&of_writer, &*delay).await });
+            net_task::spawn(async move { run_task(&of_writer, &*delay).await });
             None
         }
         WriterDrive::Pool(pool) => {

@@ -127,26 +127,30 @@ impl Objects {
         work: impl FnOnce(&dyn Backend, &str) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (backend, name) = (self.backend.clone(), name.to_owned());
-        let done = tokio::task::spawn_blocking(move || work(&*backend, &name)).await;
+        let done = net_task::spawn_blocking(move || work(&*backend, &name)).await;
         done.map_err(|error| ObjectsError::Failed(format!("{self}: {error}")))?
     }
 
     /// Creates the folder if it is missing. A bucket must exist.
+    #[net_task::boxed]
     pub async fn create(&self) -> Result<()> {
         self.run("", |backend, _| backend.create()).await
     }
 
     /// Writes an object, or replaces it.
+    #[net_task::boxed]
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         self.run(name, move |backend, name| backend.put(name, &bytes)).await
     }
 
     /// Reads a range of an object, or less if the object ends earlier. `None` if the object does not exist.
+    #[net_task::boxed]
     pub async fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>> {
         self.run(name, |backend, name| backend.get(name, range)).await
     }
 
     /// All objects whose names begin with `folder` and a slash, in order.
+    #[net_task::boxed]
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>> {
         let mut all = self.run(folder, |backend, folder| backend.list(folder, usize::MAX)).await?;
         all.sort();
@@ -154,11 +158,13 @@ impl Objects {
     }
 
     /// Whether the location has no object.
+    #[net_task::boxed]
     pub async fn is_empty(&self) -> Result<bool> {
         Ok(self.run("", |backend, _| backend.list("", 1)).await?.is_empty())
     }
 
     /// Deletes an object if it exists.
+    #[net_task::boxed]
     pub async fn delete(&self, name: &str) -> Result<()> {
         self.run(name, |backend, name| backend.delete(name)).await
     }

@@ -156,6 +156,7 @@ impl Logs {
     }
 
     /// Whether the list of logs has a name, as a majority has decided. For a node that stores logs.
+    #[net_task::boxed]
     pub async fn is_listed(&self, name: &str) -> Result<bool, LogsError> {
         let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
         self.catch_up(registry, "read the list of logs").await?;
@@ -164,6 +165,7 @@ impl Logs {
 
     /// Waits until the list of logs that this node follows has a log of this name, with another id than
     /// `known`. Asks no other node. Never returns on a node that stores no logs.
+    #[net_task::boxed]
     pub async fn listed(&self, name: &str, known: Option<&str>) -> Log {
         let Some(registry) = &self.registry else { return std::future::pending().await };
         let find = |names: &Names| names.get(name).map(|log| log.id.clone());

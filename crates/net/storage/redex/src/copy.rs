@@ -116,6 +116,7 @@ impl Log {
 
     /// Appends entries as they are to a log that ends at `at`. Returns its new end. An empty log takes any
     /// first entry. The caller needs the right to store logs.
+    #[net_task::boxed]
     pub async fn import(&self, at: u64, entries: &[Entry]) -> Result<u64, LogsError> {
         let Some(end) = entries.last().map(Entry::end) else { return Ok(at) };
         let events = entries.iter().map(|entry| entry.bytes.clone()).collect();
@@ -132,6 +133,7 @@ impl Log {
 impl Logs {
     /// Creates an empty log on this node alone, with the name, id and settings that it had in a mesh which is
     /// gone. Other nodes get their replicas when they join. Opens the log if it exists already.
+    #[net_task::boxed]
     pub async fn recreate(&self, old: &Manifest) -> Result<Log, LogsError> {
         let (Some(registry), Some(store)) = (&self.registry, self.store()) else {
             return Err(LogsError::TooFewNodes { have: 0, need: 1 });

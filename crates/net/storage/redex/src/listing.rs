@@ -17,11 +17,13 @@ use crate::{Logs, LogsError, Manifest};
 impl Logs {
     /// All logs of the mesh by name, and the nodes that do not answer. A log that only these nodes store has no
     /// events here. Fails if no majority confirms the list of names, since logs could be missing then.
+    #[net_task::boxed]
     pub async fn list(&self) -> Result<(Vec<LogSummary>, Vec<NodeId>), LogsError> {
         self.list_with(true).await
     }
 
     /// The names of all logs, in order. Fails like [`Logs::list`].
+    #[net_task::boxed]
     pub async fn names(&self) -> Result<Vec<String>, LogsError> {
         let (logs, _) = self.list().await?;
         Ok(logs.into_iter().filter(|log| !log.is_nameless).map(|log| log.manifest.name).collect())
@@ -29,6 +31,7 @@ impl Logs {
 
     /// The same as [`Logs::list`] without the confirmation: the logs that this node has heard of or can reach.
     /// For repairs while most nodes are away.
+    #[net_task::boxed]
     pub async fn list_known(&self) -> Result<(Vec<LogSummary>, Vec<NodeId>), LogsError> {
         self.list_with(false).await
     }

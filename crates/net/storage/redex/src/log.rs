@@ -76,12 +76,7 @@ impl Log {
     ///
     /// Concurrent appends through clones of this value may share an entry, and then fail together.
     pub async fn append_batch(&self, events: Vec<Bytes>) -> Result<Appended, LogsError> {
-        let send = |events| -> Request {
-            let mut id = AppendId::default();
-            OsRng.fill_bytes(&mut id);
-            let (logs, append) = (self.logs.clone(), self.to_append(id, events));
-            Box::pin(async move { logs.append(append).await })
-        };
+        let send = |events| self.send(events);
         // A system log rejects some events for their contents, which must not fail the events of others.
         match events.is_empty() || is_system(&self.name) {
             true => send(events).await,
@@ -89,9 +84,18 @@ impl Log {
         }
     }
 
+    fn send(&self, events: Vec<Bytes>) -> Request {
+        let mut id = AppendId::default();
+        OsRng.fill_bytes(&mut id);
+        let logs = self.logs.clone();
+        let append = self.to_append(id, events);
+        Box::pin(async move { logs.append(append).await })
+    }
+
     /// Appends events if the log ends at `at`, as [`Log::end`] says it. Otherwise appends nothing: others have
     /// appended since the caller read the log ([`LogsError::Moved`]). Of several callers that know the same end
     /// of a log, one succeeds. The first event gets the number `at`, or a higher one after a recovery.
+    #[net_task::boxed]
     pub async fn append_at(&self, at: u64, events: Vec<Bytes>) -> Result<Appended, LogsError> {
         let mut id = AppendId::default();
         OsRng.fill_bytes(&mut id);
@@ -121,6 +125,7 @@ impl Log {
     }
 
     /// Reads the events that were appended before this call, on any node, and ends.
+    #[net_task::boxed]
     pub async fn read(&self, from: Position) -> Result<Tail, LogsError> {
         Ok(self.read_until(from, self.end().await?))
     }
@@ -131,6 +136,7 @@ impl Log {
     }
 
     /// The sequence number after all events that were appended before this call, on any node.
+    #[net_task::boxed]
     pub async fn end(&self) -> Result<u64, LogsError> {
         // The leader answers an append without events once it knows that it still leads.
         let append = self.to_append(AppendId::default(), Vec::new());
@@ -139,6 +145,7 @@ impl Log {
 
     /// Drops events before one; returns the first that is left. Events that were appended together go together,
     /// and the last ones stay until others follow. Whole segments of the files are freed.
+    #[net_task::boxed]
     pub async fn trim(&self, before: u64) -> Result<u64, LogsError> {
         let log = self.name.to_string();
         match &self.logs.gate {
@@ -155,6 +162,7 @@ impl Log {
     }
 
     /// How the log and all its replicas are.
+    #[net_task::boxed]
     pub async fn status(&self) -> Result<Report, LogsError> {
         self.logs.status(&self.name).await
     }

@@ -337,6 +337,7 @@ impl Logs {
     }
 
     /// Opens a log that exists. Its id can stand for its name.
+    #[net_task::boxed]
     pub async fn open(&self, name: &str) -> Result<Log, LogsError> {
         let name = name_of(name)?;
         let id = self.resolve(&name).await?;
@@ -345,6 +346,7 @@ impl Logs {
     }
 
     /// Opens a log, which is created if there is none.
+    #[net_task::boxed]
     pub async fn open_or_create(&self, name: &str, settings: Settings) -> Result<Log, LogsError> {
         let is_known =
             self.registry.as_ref().is_some_and(|registry| registry.names().get(name).is_some());
@@ -359,6 +361,7 @@ impl Logs {
 
     /// Removes a log with its events. Returns the number of replicas that are away; they remove it when they
     /// return.
+    #[net_task::boxed]
     pub async fn remove(&self, name: &str) -> Result<usize, LogsError> {
         let name = name_of(name)?;
         let registry = match self.door().await? {
@@ -408,12 +411,14 @@ impl Logs {
     }
 
     /// The nodes that keep a log.
+    #[net_task::boxed]
     pub async fn holders(&self, name: &str) -> Result<Vec<NodeId>, LogsError> {
         let id = self.resolve(name).await?;
         Ok(self.locate(name, &id).await?.members)
     }
 
     /// How a log and all its replicas are.
+    #[net_task::boxed]
     pub async fn status(&self, name: &str) -> Result<Report, LogsError> {
         let name = name_of(name)?;
         if let Some(gate) = &self.gate {

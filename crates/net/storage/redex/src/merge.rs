@@ -43,6 +43,7 @@ impl Logs {
     /// Ends this node's list of logs, and enters its logs into the list that another node follows. Returns the
     /// names that both lists have. The other list keeps them, and this list's logs of these names can then only
     /// be read, by their ids. If `is_trial`, nothing changes.
+    #[net_task::boxed]
     pub async fn merge(&self, into: NodeId, is_trial: bool) -> Result<Vec<String>, LogsError> {
         if let Some(gate) = &self.gate {
             return self.ask_gate(gate, "merge", &(into.0, is_trial)).await;

@@ -17,6 +17,7 @@ impl Logs {
     /// Begins the list of names of a new mesh. If `is_forced`, begins a new list for the reachable nodes of a
     /// list of which no replica can be reached, and enters their logs. Nodes that return keep the old list.
     /// Returns the logs whose names were taken by older logs; they can be read by their ids.
+    #[net_task::boxed]
     pub async fn init(&self, is_forced: bool) -> Result<Vec<LogSummary>, LogsError> {
         if let Some(gate) = &self.gate {
             return self.ask_gate(gate, "init", &is_forced).await;
@@ -110,6 +111,7 @@ impl Logs {
     /// Has a log continue with what one node has, because too few of its replicas are left. Events that only
     /// others have are lost; replicas that come back are kept aside there. Refused while the replicas can elect
     /// a leader. Returns once the log takes events.
+    #[net_task::boxed]
     pub async fn recover(&self, name: &str, from: NodeId) -> LogsResult<()> {
         if let Some(gate) = &self.gate {
             let recover = Recover { log: name.to_owned(), from: from.0 };
@@ -145,6 +147,7 @@ impl Logs {
 impl Storage {
     /// Has each replica of this node continue alone whose log has lost its majority with the nodes that were
     /// removed. For the last member of a cluster. Returns the names of the logs, each with its result.
+    #[net_task::boxed]
     pub async fn continue_alone(&self) -> Vec<(String, Result<(), LogsError>)> {
         let (logs, mut results) = (self.logs(), Vec::new());
         for held in logs.store().map(|store| store.all()).unwrap_or_default() {

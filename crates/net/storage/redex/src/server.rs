@@ -114,17 +114,20 @@ fn refused(error: ServeError) -> LogsError {
 impl Storage {
     /// Opens the logs of a data folder, which is created if it is missing, and offers to hold others. The mesh
     /// finds this node within a second or two. The node follows the list of logs that it finds in the mesh.
+    #[net_task::boxed]
     pub async fn start(node: &MeshNode, folder: &Path) -> Result<Self, LogsError> {
         Self::start_with(node, folder, StorageOptions::default()).await
     }
 
     /// The same for the first node of a new mesh, which begins the list of logs unless its folder names one.
+    #[net_task::boxed]
     pub async fn start_first(node: &MeshNode, folder: &Path) -> Result<Self, LogsError> {
         Self::start_with(node, folder, StorageOptions { is_first: true, ..Default::default() })
             .await
     }
 
     /// Does so with other options.
+    #[net_task::boxed]
     pub async fn start_with(
         node: &MeshNode,
         folder: &Path,
@@ -147,13 +150,13 @@ impl Storage {
         let served = services::start(node, &store, guard, options.is_steady).map_err(refused)?;
         let mut tasks = Vec::new();
         if let Some(registry) = &logs.registry {
-            tasks.push(tokio::spawn(registry.clone().run(logs.clone())).abort_handle());
+            tasks.push(net_task::spawn(registry.clone().run(logs.clone())).abort_handle());
             if options.is_first && registry.home().is_none() {
                 logs.begin(registry, None).await?;
             }
             if !registry.has_store() {
                 let meeting = ListExchange::new(logs.clone(), registry.clone());
-                tasks.push(tokio::spawn(meeting.run()).abort_handle());
+                tasks.push(net_task::spawn(meeting.run()).abort_handle());
             }
         }
         let care = Mutex::new(vec![
@@ -201,6 +204,7 @@ impl Storage {
     }
 
     /// Hands over what this node leads and closes its logs.
+    #[net_task::boxed]
     pub async fn stop(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         lock(&self.care).clear();

@@ -45,12 +45,14 @@ pub type ByNode<T> = BTreeMap<NodeId, Result<T, LogsError>>;
 
 impl Logs {
     /// What each node stores.
+    #[net_task::boxed]
     pub async fn usage(&self) -> Result<ByNode<Usage>, LogsError> {
         self.ask_all("usage").await
     }
 
     /// Has each node read all its replicas now, and repair the damaged ones. Returns the number of each
     /// node's pass; [`Logs::usage`] tells how far they are.
+    #[net_task::boxed]
     pub async fn scrub(&self) -> Result<ByNode<u64>, LogsError> {
         self.ask_all("scrub").await
     }

@@ -96,6 +96,7 @@ impl Logs {
     }
 
     /// Has so many nodes keep a log from now on. Returns at once; [`Logs::status`] shows the change.
+    #[net_task::boxed]
     pub async fn set_replicas(&self, name: &str, replicas: usize) -> Result<(), LogsError> {
         let command = Command::SetReplicas { log: name_of(name)?, replicas };
         self.make_wish(name, command, |log, _, nodes| {
@@ -111,6 +112,7 @@ impl Logs {
     }
 
     /// Has one replica of a log move to another node, and stay there. Returns at once.
+    #[net_task::boxed]
     pub async fn move_replica(
         &self,
         name: &str,
@@ -137,6 +139,7 @@ impl Logs {
 
     /// Has a node give up its replica of a log, and get none for an hour. Returns at once. Only a node that
     /// stores logs can ask for it.
+    #[net_task::boxed]
     pub async fn evict(&self, name: &str, node: NodeId, is_forced: bool) -> Result<(), LogsError> {
         let registry = self.registry.as_ref().ok_or(LogsError::TooFewNodes { have: 0, need: 1 })?;
         self.store_wish(registry, name, |log, wish, nodes| {

@@ -11,9 +11,9 @@ use thiserror::Error;
 use super::routes::Route;
 use super::{BoxFuture, Family, Guard, Origin, RequestTimes, RouteCounts, Service, Tier};
 use crate::cluster::{Done, HealthReason};
-use crate::frame::unreadable_answer;
+use crate::frame::{EncodedReply, unreadable_answer};
 use crate::number::{FAMILY_REQUESTS, family};
-use crate::{ApiError, ErrorCode, Number, Request, RequestFrame, RequestId, Response};
+use crate::{ApiError, ErrorCode, Kind, Number, Request, RequestFrame, RequestId, Response};
 
 /// Why services cannot be together on one node: a defect of the program.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -167,7 +167,7 @@ impl Registry {
             Err(error) => return self.refuse(error.into()),
         };
         match self.route(frame.number) {
-            Ok(route) => (route.run)(&self.guard, &self.times, origin, frame),
+            Ok(route) => route.run(&self.guard, &self.times, origin, frame),
             Err(error) => self.refuse(error),
         }
     }
@@ -232,26 +232,30 @@ impl Services {
         request: &R,
     ) -> Result<R::Reply, ApiError> {
         request.check()?;
-        self.send(request, RequestFrame::of(request, RequestId::NONE, token)).await
+        let frame = RequestFrame::of(request, RequestId::NONE, token);
+        self.send(request.kind(), frame).await?.decode()
     }
 
-    async fn send<R: Request>(&self, request: &R, frame: Bytes) -> Result<R::Reply, ApiError> {
+    /// Boxed and without the type of the request, so that it is compiled once.
+    fn send(&self, kind: Kind, frame: Bytes) -> BoxFuture<'_, Result<EncodedReply, ApiError>> {
         let read = |answer| {
-            let response = Response::<R::Reply>::decode(answer);
+            let response = Response::<EncodedReply>::decode(answer);
             response.map_err(|error| unreadable_answer(&error))
         };
-        let answer = read(self.registry.dispatch(self.origin, frame.clone()).await)?.result;
-        let guard = &self.registry.guard;
-        let passed_on = match &answer {
-            Err(error) if error.code == ErrorCode::NotLeader => guard.pass_on(&frame),
-            _ => None,
-        };
-        let Some(passed_on) = passed_on else { return answer };
-        let response = read(passed_on.await)?;
-        if response.result.is_ok() && request.kind().is_change() {
-            guard.reached(response.applied).await;
-        }
-        response.result
+        Box::pin(async move {
+            let answer = read(self.registry.dispatch(self.origin, frame.clone()).await)?.result;
+            let guard = &self.registry.guard;
+            let passed_on = match &answer {
+                Err(error) if error.code == ErrorCode::NotLeader => guard.pass_on(&frame),
+                _ => None,
+            };
+            let Some(passed_on) = passed_on else { return answer };
+            let response = read(passed_on.await)?;
+            if response.result.is_ok() && kind.is_change() {
+                guard.reached(response.applied).await;
+            }
+            response.result
+        })
     }
 }
 
@@ -285,7 +289,8 @@ impl Others {
     /// if the leader answers it.
     pub async fn ask_for_team<R: Request>(&self, request: &R) -> Result<R::Reply, ApiError> {
         request.check()?;
-        self.services()?.send(request, RequestFrame::passed_on(request, RequestId::NONE)).await
+        let frame = RequestFrame::passed_on(request, RequestId::NONE);
+        self.services()?.send(request.kind(), frame).await?.decode()
     }
 
     fn services(&self) -> Result<Services, ApiError> {

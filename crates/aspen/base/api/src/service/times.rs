@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use net_types::{Histogram, lock};
 
-use crate::{Kind, Request};
+use crate::Kind;
 
 /// Requests whose times can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,9 +30,9 @@ impl Work {
     ];
 
     /// The class of a request.
-    pub fn of<R: Request>(request: &R) -> Self {
-        match request.kind() {
-            _ if request.waits_ms() > 0 => Self::Wait,
+    pub(super) fn of(kind: Kind, waits_ms: u64) -> Self {
+        match kind {
+            _ if waits_ms > 0 => Self::Wait,
             Kind::Read(_) => Self::Read,
             Kind::Write => Self::Write,
             Kind::Local | Kind::Node | Kind::Once | Kind::Membership => Self::Other,

@@ -249,7 +249,8 @@ async fn carry_out(
             programs::reserve(client, &globals, &options).await?;
         }
         MeshCommand::Reservations(globals) => {
-            programs::as_program(client, &globals, reservations).await?;
+            let run = async |mesh: &Mesh, printer: &Printer| reservations(mesh, printer).await;
+            programs::as_program(client, &globals, run).await?;
         }
         MeshCommand::Sql(Plain { options, globals }) => {
             let ask = async |query| aspen_sql::query(client, &query).await;

@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Whether a process is known to still have the file open for writing.
 pub(super) async fn is_writing(pid: u32, mount_point: PathBuf, ino: INodeNo) -> bool {
-    let inspection = tokio::task::spawn_blocking(move || inspect(pid, &mount_point, ino));
+    let inspection = net_task::spawn_blocking(move || inspect(pid, &mount_point, ino));
     matches!(tokio::time::timeout(PATIENCE, inspection).await, Ok(Ok(true)))
 }
 

@@ -117,7 +117,7 @@ impl Keys {
     /// Saves a file. The save continues if a signal interrupts the caller.
     pub(super) async fn sync(self: &Arc<Self>, ino: INodeNo) -> Result<()> {
         let keys = self.clone();
-        let saving = tokio::spawn(async move {
+        let saving = net_task::spawn(async move {
             let _turn = keys.turn().await?;
             keys.save(ino).await
         });
@@ -211,7 +211,7 @@ impl Keys {
     /// Truncates a file by its name. It runs as a task, so that a signal cannot leave its handle open.
     pub(super) async fn truncate(self: &Arc<Self>, ino: INodeNo, size: u64) -> Result<()> {
         let keys = self.clone();
-        let task = tokio::spawn(async move {
+        let task = net_task::spawn(async move {
             let handle = keys.open(ino, OFlags::WRONLY, 0).await?;
             let result = match keys.edit(ino, |content, room| content.resize(size, room)) {
                 Ok(()) => keys.sync(ino).await,

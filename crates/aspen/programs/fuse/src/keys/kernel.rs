@@ -180,7 +180,7 @@ impl AsyncFilesystem for MountedKeys {
         let to = self.0.child(new_parent, new_name, is_folder)?;
         // An interrupted rename continues, since open files have to learn their new keys.
         let keys = self.0.clone();
-        let task = tokio::spawn(async move { keys.rename(&from, &to, flags.is_empty()).await });
+        let task = net_task::spawn(async move { keys.rename(&from, &to, flags.is_empty()).await });
         interruptible(call, async { task.await.unwrap_or(Err(Errno::EIO)) }).await
     }
 

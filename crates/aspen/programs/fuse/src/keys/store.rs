@@ -77,7 +77,7 @@ impl Store {
         ranges.extend(reads_attributes.then_some(attributes));
         let cache = Arc::new(Mutex::new(Cache::new(root.clone(), ranges.len())));
         for (number, range) in ranges.into_iter().enumerate() {
-            tokio::spawn(cache::watch(client.clone(), range, cache.clone(), number));
+            net_task::spawn(cache::watch(client.clone(), range, cache.clone(), number));
         }
         Ok(Self { client, root, reads_attributes, writes_attributes, cache })
     }

@@ -108,7 +108,7 @@ async fn race(cluster: &DevCluster) -> Result<(), DevError> {
         let mut racers = Vec::new();
         for (i, client) in clients.iter().enumerate() {
             let (key, value, client) = (key(&name)?, format!("racer {i}"), client.clone());
-            racers.push(tokio::spawn(async move {
+            racers.push(net_task::spawn(async move {
                 client.compare_and_swap(key, None, value, Lifetime::Forever {}).await
             }));
         }

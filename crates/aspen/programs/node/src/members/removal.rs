@@ -69,7 +69,7 @@ impl Removal {
         }
         let removal = slot.get_or_insert_with(|| {
             let asked = Arc::new(Mutex::new(Instant::now()));
-            let task = tokio::spawn(member.clone().prepare(proposal.clone(), asked.clone()));
+            let task = net_task::spawn(member.clone().prepare(proposal.clone(), asked.clone()));
             Self { proposal: proposal.clone(), asked, task }
         });
         *lock(&removal.asked) = Instant::now();

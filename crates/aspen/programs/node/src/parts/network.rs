@@ -94,7 +94,7 @@ pub(super) fn keep_address(
         return Ok(None);
     }
     let (node, folder) = (node.clone(), folder.to_path_buf());
-    Ok(Some(tokio::spawn(async move {
+    Ok(Some(net_task::spawn(async move {
         node.announce_move(old).await;
         if let Err(error) = Identity::keep_address(&folder, own) {
             tracing::warn!(%error, "cannot store the new address; retrying");
@@ -130,7 +130,7 @@ pub(super) fn keep_ticket(
     }
     let (mut members, mut secrets) = (node.watch_members(), mesh.watch_secrets());
     let node = node.clone();
-    Ok(tokio::spawn(async move {
+    Ok(net_task::spawn(async move {
         loop {
             let goes_on = tokio::select! {
                 goes_on = members.changed() => goes_on,

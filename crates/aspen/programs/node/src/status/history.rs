@@ -167,7 +167,7 @@ pub(super) async fn record(
         recorder.add(&mut lock(&stored.history), now_ms, sample, &gauges);
         if saved.elapsed() >= SAVE {
             let stored = stored.clone();
-            let _ = tokio::task::spawn_blocking(move || stored.save()).await;
+            let _ = net_task::spawn_blocking(move || stored.save()).await;
             saved = Instant::now();
         }
         // A little into the next step, so that a timer which is early skips none.

@@ -134,7 +134,7 @@ impl ConsoleService {
                 reach.ask(&member, GetMemberReport {}).await.unwrap_or(remembered)
             });
         }
-        let backups = tokio::spawn(backups(cluster.reach.clone()));
+        let backups = net_task::spawn(backups(cluster.reach.clone()));
         let report = match self.younger_than(USABLE) {
             Some(_) => cluster.poll().await,
             None => cluster.poll_without_rates().await,

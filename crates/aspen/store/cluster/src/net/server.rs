@@ -382,7 +382,7 @@ impl RaftService {
             (self.raft.clone(), self.state.store().clone(), self.blocking);
         // Installing continues if the leader stops waiting. Another call waits for the lock: consensus would
         // answer it before the snapshot is durable.
-        let installing = tokio::spawn(async move {
+        let installing = net_task::spawn(async move {
             let installed = raft.install_full_snapshot(raft_vote(vote), snapshot).await;
             let answer = installed.map_err(|_| Refusal::Stopped)?;
             // Consensus installs nothing for an outdated leader. The next one may need the file.

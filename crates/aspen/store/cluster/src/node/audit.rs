@@ -23,6 +23,7 @@ fn set(key: &(Hex, Hex), line: &AuditLine, life: Duration) -> Result<WriteOperat
 
 impl ClusterNode {
     /// Writes a line before a change that a caller has asked for.
+    #[net_task::boxed]
     pub async fn note_change(&self, caller: &Caller, what: String) -> Result<OpenLine, ApiError> {
         let by = match (&caller.token, caller.origin) {
             // A node that needs no token does not fail for an invalid one.

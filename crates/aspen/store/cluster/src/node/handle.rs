@@ -189,6 +189,7 @@ impl ClusterNode {
 
     /// Makes the state durable as it is and drops the log before it, but for what followers may
     /// still need.
+    #[net_task::boxed]
     pub async fn snapshot(&self) -> Result<SnapshotResult, ApiError> {
         self.0.upkeep.snapshot().await
     }
@@ -196,6 +197,7 @@ impl ClusterNode {
     /// Makes this node the single voter of a new cluster and waits until it leads.
     ///
     /// `CONFLICT` if it belongs to a cluster already; nothing changes then.
+    #[net_task::boxed]
     pub async fn init(&self) -> Changed {
         self.0.members.init().await
     }
@@ -239,11 +241,13 @@ impl ClusterNode {
     /// since it could not be reached, and if it has another number; `CONFLICT` if another member has
     /// its number or its identity, if it does not answer, if it has a cluster of its own, and if it
     /// was expunged.
+    #[net_task::boxed]
     pub async fn add_learner(&self, id: MemberId, addr: PeerAddr) -> Changed {
         self.0.members.add_learner(id, addr, None).await
     }
 
     /// Whether a member answers this leader and has its log. Waits a moment for that.
+    #[net_task::boxed]
     pub async fn has_caught_up(&self, id: MemberId) -> bool {
         self.0.members.has_caught_up(id).await
     }
@@ -256,6 +260,7 @@ impl ClusterNode {
     ///
     /// Unless `is_force`, `CONFLICT` if the learner lags, cannot be reached, or the voters changed
     /// a short time ago.
+    #[net_task::boxed]
     pub async fn promote(
         &self,
         id: MemberId,
@@ -267,6 +272,7 @@ impl ClusterNode {
 
     /// Replaces the voters by joint consensus. Removed voters leave the cluster; a leader that is
     /// removed steps down once the change is committed.
+    #[net_task::boxed]
     pub async fn change_membership(&self, members: &[MemberId]) -> Changed {
         self.0.members.change_voters(members).await
     }
@@ -278,6 +284,7 @@ impl ClusterNode {
     }
 
     /// Removes a member, which may be added again. `NOT_FOUND` if there is no such member.
+    #[net_task::boxed]
     pub async fn remove(&self, id: MemberId) -> Changed {
         self.0.members.remove(id).await
     }
@@ -286,12 +293,14 @@ impl ClusterNode {
     ///
     /// A member that has left already is refused from now on. `NOT_FOUND` if there was no such member,
     /// `CONFLICT` if it is the leader or the only voter.
+    #[net_task::boxed]
     pub async fn expunge(&self, id: MemberId) -> Changed {
         self.0.members.expunge(id).await
     }
 
     /// Hands leadership to `target`, or to the voter whose log is longest, and waits until another
     /// node leads.
+    #[net_task::boxed]
     pub async fn transfer_leader(&self, target: Option<MemberId>) -> Result<(), ApiError> {
         self.0.members.transfer_leader(target).await
     }
@@ -304,11 +313,13 @@ impl ClusterNode {
 
     /// Puts the node's own addresses in place of `old`, the address that members know, and returns once the
     /// membership has them. Returns at once on a node that has joined no cluster.
+    #[net_task::boxed]
     pub async fn announce_move(&self, old: SocketAddr) {
         self.0.members.announce_move(old).await;
     }
 
     /// Stops consensus and makes everything durable. Later calls do nothing.
+    #[net_task::boxed]
     pub async fn shutdown(&self) {
         if !self.0.condition.stop() {
             return;

@@ -9,6 +9,7 @@ use super::ClusterNode;
 
 impl ClusterNode {
     /// Ends the waits of revoked tokens at once. Never returns.
+    #[net_task::boxed]
     pub async fn follow_revocations(self) {
         let all = Prefix::new(REVOCATIONS).expect("shorter than a key");
         // A row that ends revokes nothing.

@@ -27,6 +27,7 @@ const RECORD_PAUSE: Duration = Duration::from_millis(200);
 impl ClusterNode {
     /// Tells the node which keys the store has, and records the keys of members while it leads. Returns when
     /// the node stops.
+    #[net_task::boxed]
     pub async fn follow_token_keys(self) {
         let catch_up = async {
             self.learn_keys(Consistency::Linearizable, Until::Current).await;
@@ -73,6 +74,7 @@ impl ClusterNode {
     }
 
     /// Records the keys of the members that have no row yet.
+    #[net_task::boxed]
     pub async fn record_token_keys(&self) -> Result<(), ApiError> {
         let store = self.store();
         for member in self.cluster_state().nodes {

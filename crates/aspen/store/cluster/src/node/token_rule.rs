@@ -74,6 +74,7 @@ impl ClusterNode {
 
     /// Makes the rows agree with this node's settings. Only the first member of a new or restored cluster may
     /// call this without the need for tokens.
+    #[net_task::boxed]
     pub async fn set_token_rule(&self) -> Result<(), ApiError> {
         let store = self.store();
         let has_rule = TOKENS_REQUIRED.get(&store, &Only).await?.is_some();
@@ -87,6 +88,7 @@ impl ClusterNode {
     }
 
     /// Whether this node requires no tokens, and another member has a rule that was written while it was down.
+    #[net_task::boxed]
     pub async fn has_missed_token_rule(&self) -> bool {
         let Consensus { store, peers, .. } = &*self.0.consensus;
         // Consensus has not published its members yet.
@@ -102,6 +104,7 @@ impl ClusterNode {
     }
 
     /// Keeps the rule and this node's row true. Never returns.
+    #[net_task::boxed]
     pub async fn follow_token_rule(self) {
         let store = AnyStore::new(self.store());
         let mut rule = TOKENS_REQUIRED.watch(&store).consistency(Consistency::Stale);

@@ -131,6 +131,7 @@ impl RequestServer {
     }
 
     /// Refuses new requests and waits at most `limit` for those under way; whether none is left.
+    #[net_task::boxed]
     pub async fn drain(&self, limit: Duration) -> bool {
         self.0.is_draining.store(true, Ordering::Relaxed);
         self.0.node.begin_to_drain();

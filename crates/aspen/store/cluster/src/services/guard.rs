@@ -118,6 +118,7 @@ impl ClusterNode {
     }
 
     /// Adds a node that has shown an invitation. Its key ends with the `lineage` of the inviter.
+    #[net_task::boxed]
     pub async fn add_invited(
         &self,
         caller: &Caller,
@@ -132,6 +133,7 @@ impl ClusterNode {
     }
 
     /// Makes these members the voters, and all others learners. The leader must be among them.
+    #[net_task::boxed]
     pub async fn assign_voters(&self, caller: &Caller, voters: &[MemberId]) -> Changed {
         let names: Vec<String> = voters.iter().map(|id| self.member_name(*id)).collect();
         let what = format!("set the voters to {}", names.join(", "));

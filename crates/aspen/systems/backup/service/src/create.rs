@@ -131,6 +131,7 @@ impl Door<'_> {
 
 /// Backs up the cluster of a client, whose token must be an administrator's. Another member replaces a lost
 /// one.
+#[net_task::boxed]
 pub async fn create(
     client: &Client,
     archive: &Archive,
@@ -174,6 +175,7 @@ pub(crate) async fn next_page(
 }
 
 /// The next rows of a backup, for a new store; `None` after the last.
+#[net_task::boxed]
 pub async fn next_rows(reader: &mut RecordReader) -> Result<Option<Vec<RawRow>>, BackupError> {
     let raw = |BackupRow { table, key, value, .. }| RawRow { table, key, value };
     Ok(next_page(reader).await?.map(|rows| rows.into_iter().map(raw).collect()))

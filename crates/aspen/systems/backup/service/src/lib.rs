@@ -42,6 +42,7 @@ pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
 }
 
 /// Reads the credentials of an S3 server from a secret: its fields, by their names in capitals.
+#[net_task::boxed]
 pub async fn credentials(
     others: &Others,
     path: String,

@@ -86,6 +86,7 @@ impl ClusterBlobs {
     /// with [`Unreachable`](net_blobs::BlobError::Unreachable); open again then and repeat them.
     ///
     /// `FORBIDDEN` if the client's token allows less than `rights`.
+    #[net_task::boxed]
     pub async fn open(client: &Client, rights: Rights) -> Result<Self, ApiError> {
         let access = Access::open(client, OpenBlobs { rights }, |opened| opened.ttl_ms).await?;
         let blobs = Blobs::through(client.node(), access.member())

@@ -90,6 +90,7 @@ impl Hold {
     }
 
     /// Ends the hold.
+    #[net_task::boxed]
     pub async fn end(self) {
         for held in self.0 {
             let (ending, is_node) =
@@ -97,7 +98,7 @@ impl Hold {
             drop(held);
             // After an error the row expires.
             match is_node {
-                true => drop(tokio::spawn(ending)),
+                true => drop(net_task::spawn(ending)),
                 false => drop(timeout(END_TIME, ending).await),
             }
         }
@@ -105,6 +106,7 @@ impl Hold {
 
     /// Leaves the hold of one blob to the program that writes its row, for a day. Returns the number for
     /// [`RowBlobs::take_over`].
+    #[net_task::boxed]
     pub async fn hand_over(mut self) -> Result<u64, ApiError> {
         let Some(held) = self.0.pop() else { return Ok(0) };
         held.renewing.abort();
@@ -166,6 +168,7 @@ impl RowBlobs {
     }
 
     /// Makes one blob of parts that are stored already.
+    #[net_task::boxed]
     pub async fn join(
         &self,
         parts: &[Part],
@@ -177,6 +180,7 @@ impl RowBlobs {
     }
 
     /// Keeps a blob that another program has stored, and continues its hold ([`Hold::hand_over`]).
+    #[net_task::boxed]
     pub async fn take_over(
         &self,
         blob: BlobHash,
@@ -202,7 +206,7 @@ impl RowBlobs {
     async fn hold(&self, name: (BlobHash, u64)) -> Result<Hold, ApiError> {
         let writer = self.writer.clone();
         writer.set(name, BLOB_HOLD_TIME).await?;
-        let renewing = tokio::spawn(async move {
+        let renewing = net_task::spawn(async move {
             loop {
                 sleep(RENEWAL).await;
                 if let Err(error) = writer.set(name, BLOB_HOLD_TIME).await {

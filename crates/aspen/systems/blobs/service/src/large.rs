@@ -49,17 +49,20 @@ pub async fn set(
 }
 
 /// The value that a reference stands for.
+#[net_task::boxed]
 pub async fn get(blobs: &Blobs, reference: Reference) -> Result<Vec<u8>, BlobError> {
     blobs.get_bytes(reference.hash, reference.bytes).await
 }
 
 /// A value as a key holds it: a large one is stored as a blob, and becomes a reference. Equal values have equal
 /// references, so that keys can be compared with a large value. The blob is added to `hold`.
+#[net_task::boxed]
 pub async fn stored(client: &Client, value: Bytes, hold: &mut Hold) -> Result<Bytes, BlobsError> {
     stored_for(client, None, value, hold).await
 }
 
 /// The same for an administrator that stores within a team's share: see [`Blobs::for_team`].
+#[net_task::boxed]
 pub async fn stored_for(
     client: &Client,
     team: Option<&str>,
@@ -83,6 +86,7 @@ pub async fn stored_for(
 }
 
 /// The same for a node, which has the blobs at hand.
+#[net_task::boxed]
 pub async fn stored_in(
     blobs: &RowBlobs,
     value: Bytes,
@@ -98,6 +102,7 @@ pub async fn stored_in(
 }
 
 /// The value that a key stands for: what it holds, or the blob to which that refers.
+#[net_task::boxed]
 pub async fn loaded(client: &Client, held: Bytes) -> Result<Bytes, BlobsError> {
     if Reference::of(&held).is_none() {
         return Ok(held);
@@ -110,6 +115,7 @@ pub async fn loaded(client: &Client, held: Bytes) -> Result<Bytes, BlobsError> {
 }
 
 /// The same for a node, which has the blobs at hand.
+#[net_task::boxed]
 pub async fn loaded_from(blobs: &Blobs, held: Bytes) -> Result<Bytes, BlobError> {
     let Some(reference) = Reference::of(&held) else { return Ok(held) };
     check(reference.bytes)?;

@@ -112,7 +112,7 @@ impl Outgoing {
     ) -> Result<Self, SendError> {
         let (tell, mut pieces) = mpsc::channel(1);
         let (len, read) = (range.end - range.start, blobs.read_range(data, range));
-        tokio::spawn(deliver(read, len, tell, reservation));
+        net_task::spawn(deliver(read, len, tell, reservation));
         let first =
             timeout(FIRST_BYTES_PATIENCE, pieces.recv()).await.map_err(|_| SendError::Late)?;
         let first = first.transpose().map_err(|error| match error {

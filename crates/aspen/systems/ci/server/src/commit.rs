@@ -21,7 +21,7 @@ pub(crate) struct Definition {
 
 /// Does work whose time the author of a commit chooses, on a thread that may wait.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> ApiResult<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| unavailable("the node stops"))
+    net_task::spawn_blocking(work).await.map_err(|_| unavailable("the node stops"))
 }
 
 impl Definition {

@@ -90,6 +90,7 @@ impl Pass {
     }
 
     /// A new secret for a person. `UNAUTHORIZED` for a stranger.
+    #[net_task::boxed]
     pub async fn issue(self, site: &Site, person: &Person) -> Result<String, ApiError> {
         person.require_login()?;
         let life = if self == Self::Link { LINK_LIFE } else { SESSION_LIFE };
@@ -107,6 +108,7 @@ impl Pass {
     }
 
     /// The person behind a secret. `UNAUTHORIZED` if the secret or its token has ended. A link ends here.
+    #[net_task::boxed]
     pub async fn redeem(self, site: &Site, secret: &str) -> Result<Person, ApiError> {
         let token = match secret.strip_prefix(LOCAL) {
             Some(text) => self.open(
@@ -150,6 +152,7 @@ impl Pass {
     }
 
     /// Ends a secret on all members, unless it [is local](is_local).
+    #[net_task::boxed]
     pub async fn end(self, site: &Site, secret: &str) -> Result<(), ApiError> {
         if is_local(secret) {
             return Ok(());

@@ -29,6 +29,7 @@ pub enum Person {
 
 impl Person {
     /// Checks a token. `None` is for a caller that has proved the mesh's secret.
+    #[net_task::boxed]
     pub async fn of(site: &Site, token: Option<Bytes>) -> Result<Self, ApiError> {
         match (token, site.ports.tokens.at(site.ports.host)) {
             (Some(token), _) => {
@@ -149,6 +150,7 @@ impl Visit {
 
     /// `UNAUTHORIZED` if the session or the token has ended since the request began. Call it during long
     /// transfers.
+    #[net_task::boxed]
     pub async fn check_again(&self) -> Result<(), ApiError> {
         let Self { site, person, session, .. } = self.clone();
         Admission { site, person, session, address: String::new() }.check_again().await

@@ -92,7 +92,7 @@ async fn serve_udp(udp: Arc<Udp>, responder: Arc<Responder>, places: Arc<Semapho
                         continue;
                     };
                     let (udp, responder) = (udp.clone(), responder.clone());
-                    tokio::spawn(async move {
+                    net_task::spawn(async move {
                         let _place = place;
                         let answer = responder.answer(question, client.addr, Transport::Udp).await;
                         if let Some(answer) = answer {

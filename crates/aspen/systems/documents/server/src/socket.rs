@@ -75,7 +75,7 @@ async fn open(
     let client = Client::new(library, shown.token().cloned(), &query).await?;
     let charge = client.charge(SESSION_MEMORY as usize)?;
     let upgrade = hyper::upgrade::on(request);
-    tokio::spawn(async move {
+    net_task::spawn(async move {
         if let Ok(stream) = upgrade.await {
             client.serve(TokioIo::new(stream)).await;
         }

@@ -232,7 +232,7 @@ where
 {
     // One message waits while the one before it is sent.
     let (sender, parts) = mpsc::channel(1);
-    let task = tokio::spawn(serve(ResponseSender { format, parts: sender }));
+    let task = net_task::spawn(serve(ResponseSender { format, parts: sender }));
     let kind = if format == Format::Grpc { GRPC } else { JSON };
     response(kind, Body::Stream { format, parts, task })
 }

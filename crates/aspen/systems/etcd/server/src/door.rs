@@ -59,7 +59,7 @@ impl Door for EtcdDoor {
 
     async fn serve(self, listener: Listener, stop: Stop) -> io::Result<()> {
         let url = (self.url)(listener.local_addr()?);
-        let publishing = tokio::spawn(publish(self.own.clone(), url));
+        let publishing = net_task::spawn(publish(self.own.clone(), url));
         let node = Arc::new(Node::new(self.judged, self.own, self.tokens, stop.clone()));
         let (routes, hosts) = (methods::routes(), listener.hosts().clone());
         let shared = Arc::new(Shared { node, routes, hosts, certified: self.certified });

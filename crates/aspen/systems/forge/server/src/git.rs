@@ -100,6 +100,7 @@ impl Git {
 
     /// Id and type of the object that each name stands for, such as `main^{commit}` or `main:README.md`; `None`
     /// if there is no such object.
+    #[net_task::boxed]
     pub async fn objects(&self, names: &[String]) -> ApiResult<Vec<Option<(Oid, String)>>> {
         let line = |name: &String| match name.contains(['\n', '\r', '\0']) {
             true => "\n".to_owned(),
@@ -253,7 +254,7 @@ impl GitCall {
             started.map_err(|error| unavailable(format!("cannot start git: {error}")))?;
         if let Some((mut stdin, mut input)) = process.child.stdin.take().zip(self.input.take()) {
             // If git stops reading, its exit code says why.
-            tokio::spawn(async move {
+            net_task::spawn(async move {
                 while let Some(Ok(piece)) = input.next().await
                     && stdin.write_all(&piece).await.is_ok()
                 {}
@@ -264,6 +265,7 @@ impl GitCall {
 
     /// Runs the command. Its failure is no error. `TOO_LARGE` if its time or its share runs out; `AT_CAPACITY`
     /// if too many others run.
+    #[net_task::boxed]
     pub async fn run(mut self) -> ApiResult<GitOutput> {
         let _turn = if self.has_turn { None } else { Some(self.git.program.process_turn().await?) };
         let mut process = self.spawn().await?;
@@ -295,11 +297,13 @@ impl GitCall {
     }
 
     /// The output of the command, which must succeed.
+    #[net_task::boxed]
     pub async fn bytes(self) -> ApiResult<Vec<u8>> {
         self.run().await?.checked()
     }
 
     /// The same as text, in which invalid UTF-8 is replaced.
+    #[net_task::boxed]
     pub async fn text(self) -> ApiResult<String> {
         Ok(String::from_utf8_lossy(&self.bytes().await?).into_owned())
     }

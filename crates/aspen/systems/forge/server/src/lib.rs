@@ -175,7 +175,7 @@ fn file_error(error: io::Error) -> ApiError {
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> ApiResult<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = net_task::spawn_blocking(work).await;
     done.map_err(|_| unavailable("the node stops"))?.map_err(file_error)
 }
 
@@ -183,7 +183,7 @@ async fn on_disk<T: Send + 'static>(
 async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = ApiResult<T>> + Send + 'static,
 ) -> ApiResult<T> {
-    tokio::spawn(work).await.map_err(|_| unavailable("the node stops"))?
+    net_task::spawn(work).await.map_err(|_| unavailable("the node stops"))?
 }
 
 /// The value of a key, which all of its users share and which ends with the last of them.

@@ -102,6 +102,7 @@ impl Person {
 
 impl Forge {
     /// The caller of a request, whose rights the node has checked. `UNAUTHORIZED` if its token is not valid.
+    #[net_task::boxed]
     pub async fn caller(&self, caller: &Caller) -> ApiResult<Person> {
         match &caller.token {
             Some(token) => self.holder(caller.origin, token.0.clone()).await,
@@ -112,6 +113,7 @@ impl Forge {
     /// The caller of a page that is open to everyone. `UNAUTHORIZED` if its token is not valid, or if it has
     /// none and the node requires tokens, other machines reach its HTTP port, or a proxy has passed the request
     /// on.
+    #[net_task::boxed]
     pub async fn visitor(&self, headers: &HeaderMap) -> ApiResult<Person> {
         if let Some(token) = Credentials::or_password(headers)?.token() {
             return self.holder(Origin::Door("http"), token.clone()).await;

@@ -89,6 +89,7 @@ impl RepoRow {
 
 impl Forge {
     /// A repository, with its channels if it is a Pijul repository. `NOT_FOUND` if there is none with the name.
+    #[net_task::boxed]
     pub async fn details(&self, name: &RepoName) -> ApiResult<RepoDetails> {
         let (RepoRow { repo, is_pijul, .. }, _) =
             self.row(name, Instant::now() + FORGE_RETRY_TIME).await?;

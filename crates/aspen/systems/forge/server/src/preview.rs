@@ -37,6 +37,7 @@ impl Preview {
 
 impl Forge {
     /// Merges two commits of a cache. `None` if their histories are unrelated.
+    #[net_task::boxed]
     pub async fn preview(&self, cache: &Git, onto: Oid, head: Oid) -> ApiResult<Option<Preview>> {
         let forks = cache.merge_bases(onto, head).await?;
         match forks[..] {
@@ -69,6 +70,7 @@ impl Forge {
 
     /// What a patch would change in its base now, or what its merge has changed. `None` if the base is gone or
     /// unrelated.
+    #[net_task::boxed]
     pub async fn preview_patch(&self, cache: &Git, patch: &Patch) -> ApiResult<Option<Preview>> {
         if let Some(Merged { onto, commit, .. }) = patch.merged {
             return Ok(Some(Preview::of_commit(cache, onto, commit, Vec::new())));

@@ -37,7 +37,7 @@ impl Process {
         limit(&child, allowance);
         let mut pipe = child.stderr.take();
         let hidden = repository.parent().unwrap_or(repository).to_string_lossy().into_owned();
-        let errors = tokio::spawn(async move {
+        let errors = net_task::spawn(async move {
             let start = read_up_to(pipe.as_mut(), ERROR_BYTES).await.unwrap_or_default();
             if let Some(rest) = &mut pipe {
                 // The process must never wait for the pipe.

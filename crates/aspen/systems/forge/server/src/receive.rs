@@ -180,7 +180,7 @@ pub(crate) async fn receive(
     let (wishes, is_atomic) =
         ((head.has("report-status"), head.has("side-band-64k")), head.has("atomic"));
     let Head { commands, options, .. } = head;
-    let decided = tokio::spawn(async move {
+    let decided = net_task::spawn(async move {
         let _turn = turn;
         let report = match spooled {
             Ok((id, objects)) => {

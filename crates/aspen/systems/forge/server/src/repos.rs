@@ -83,6 +83,7 @@ async fn ensure_no_lookalikes(edit: &Edit) -> ApiResult<()> {
 
 impl Forge {
     /// A repository, without its cache. `NOT_FOUND` if there is none with the name.
+    #[net_task::boxed]
     pub async fn repo(&self, name: &RepoName) -> ApiResult<Repo> {
         Ok(self.row(name, Instant::now() + FORGE_RETRY_TIME).await?.0.repo)
     }
@@ -94,6 +95,7 @@ impl Forge {
     }
 
     /// One page of the repositories that a person may read. It may be empty and still have a next page.
+    #[net_task::boxed]
     pub async fn repos(&self, person: &Person, list: &ListRepos) -> ApiResult<RepoList> {
         let (mut repos, mut after) = (Vec::<Repo>::new(), list.after.clone());
         loop {

@@ -54,11 +54,13 @@ impl Forge {
     }
 
     /// A review with its timeline. `NOT_FOUND` if there is none of the kind with the number.
+    #[net_task::boxed]
     pub async fn review(&self, repo: &Repo, kind: ReviewKind, number: u64) -> ApiResult<Review> {
         Ok(self.load(repo, (kind, number), None).await?.review)
     }
 
     /// One page of a repository's reviews. It may be empty and still have a next page.
+    #[net_task::boxed]
     pub async fn reviews(&self, repo: &Repo, list: &ListReviews) -> ApiResult<ReviewList> {
         let (table, mut next) =
             (rows::summaries(list.kind), list.before.map(|of| (repo.id, Hex(of))));

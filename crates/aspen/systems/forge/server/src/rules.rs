@@ -35,6 +35,7 @@ async fn old_pipeline(patch: &Patch, preview: &Preview) -> ApiResult<Option<Stri
 
 impl Forge {
     /// Why an open patch cannot be merged now, each with what to do.
+    #[net_task::boxed]
     pub async fn obstacles(
         &self,
         repo: &Repo,

@@ -56,7 +56,7 @@ impl Pages {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> ApiResult<T> {
         let turn = turn(&self.renderers).await?;
-        let done = tokio::task::spawn_blocking(move || {
+        let done = net_task::spawn_blocking(move || {
             // The thread has the turn, since it continues if the browser leaves.
             let _turn = turn;
             work()

@@ -121,7 +121,7 @@ fn start(hooks: &Arc<Hooks>, stored: Stored) -> Running {
     let (stored, health) = (Arc::new(stored), Arc::new(Health::new(name.clone())));
     lock(&hooks.health).insert(name.clone(), health.clone());
     if !stored.is_paused && !matches!(stored.hook.target, Target::Job { .. }) {
-        tokio::spawn(delivery::run(hooks.clone(), stored.clone(), health.clone(), stop));
+        net_task::spawn(delivery::run(hooks.clone(), stored.clone(), health.clone(), stop));
     }
     tasks.spawn(sources::run(hooks.site.clone(), stored, health));
     Running { _tasks: tasks, _stop_worker: stop_worker, hooks: hooks.clone(), name }

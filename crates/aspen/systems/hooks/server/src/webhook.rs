@@ -230,7 +230,7 @@ pub(crate) fn check_headers(target: &Target, headers: &[Header]) -> ApiResult<()
 }
 
 async fn system_tls(clock: Arc<dyn TimeProvider>) -> Result<TlsConnector, String> {
-    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    let found = net_task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     tls(found.map_err(|error| error.to_string())?.certs, clock)
 }
 

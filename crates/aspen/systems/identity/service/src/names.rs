@@ -41,6 +41,7 @@ pub(crate) fn handed_to(mut lineage: Lineage, owner: &Principal) -> Lineage {
 
 /// The lineage of a credential that a caller creates under a name. The credential belongs to that name if the
 /// cluster has it, and else to the caller.
+#[net_task::boxed]
 pub async fn lineage_for(site: &Site, caller: &Caller, name: &str) -> Result<Lineage, ApiError> {
     let lineage = site.lineage(caller).await?;
     let owner = if name.is_empty() { None } else { find(site, name).await? };

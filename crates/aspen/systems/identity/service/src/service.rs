@@ -34,6 +34,7 @@ pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
 }
 
 /// The cluster's ticket without its secret; `None` if this node admits no guests.
+#[net_task::boxed]
 pub async fn guest_ticket(site: &Site) -> Result<Option<ClusterTicket>, ApiError> {
     if site.ports.tokens != TokenPolicy::Required {
         return Ok(None);

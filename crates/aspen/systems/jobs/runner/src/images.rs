@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 
 use aspen_client::Client;
 use aspen_worker::{Task, explained};
+use net_task::spawn_blocking;
 use net_types::lock;
 use tokio::sync::OnceCell;
-use tokio::task::spawn_blocking;
 
 use crate::archive::unpack_image;
 use crate::files::fetch;

@@ -10,7 +10,7 @@ use aspen_blobs::{BlobsError, Rights, RowBlobs, large, with_blobs};
 use aspen_client::Client;
 use aspen_jobs::shell::PackedBlob;
 use net_blobs::{BlobError, Blobs, KeepOptions};
-use tokio::task::spawn_blocking;
+use net_task::spawn_blocking;
 use walkdir::WalkDir;
 
 use crate::{Packer, explained};
@@ -29,6 +29,7 @@ impl Read for Reader {
 
 /// Stores a whole file. No key refers to its blob: a hold keeps it for a day, or until a pipeline has taken it
 /// over.
+#[net_task::boxed]
 pub async fn store_archive(
     client: &Client,
     team: Option<&str>,
@@ -47,6 +48,7 @@ pub async fn store_archive(
 
 /// Stores a folder or a tar archive as an image, and returns the hash of its blob. The cluster keeps the blob
 /// for a day. `INVALID_REQUEST` if the path cannot be read or is no image.
+#[net_task::boxed]
 pub async fn store_image(client: &Client, path: &Path) -> Result<String, ApiError> {
     let own = path.to_owned();
     let file = spawn_blocking(move || archive_of(&own)).await.unwrap_or_else(|it| Err(it.into()));

@@ -156,6 +156,7 @@ impl Clients {
     }
 
     /// Ends the access of clients whose tokens are revoked.
+    #[net_task::boxed]
     pub async fn follow_revocations(self, site: Site) {
         self.0.follow_revocations(&site).await;
     }

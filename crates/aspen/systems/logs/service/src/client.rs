@@ -29,6 +29,7 @@ impl ClusterLogs {
     /// Asks all members for access and uses the first that gives it.
     ///
     /// `FORBIDDEN` if the client's token allows less than it `wants`.
+    #[net_task::boxed]
     pub async fn open(client: &Client, wants: Vec<Intent>) -> Result<Self, ApiError> {
         let wants = wants.into_iter().map(Intent::in_lower_case).collect();
         let access = Access::open(client, OpenLogs { wants }, |opened| opened.ttl_ms).await?;

@@ -15,6 +15,7 @@ const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// Fails until this node has the first secret of its cluster, from which the keys of daemons and the list of
 /// logs derive. A node that joins with a new ticket reads it from the store.
+#[net_task::boxed]
 pub async fn ensure_followed(site: &Site) -> Result<(), ApiError> {
     let keys = Keys::of(site);
     // In a box, since callers put this into futures that are deep already.

@@ -113,6 +113,7 @@ pub(crate) async fn write(
 
 /// Replaces the secrets of the cluster that a backup is from with this node's secrets. New members learn the
 /// first secret from the row.
+#[net_task::boxed]
 pub async fn store_own_secrets(site: &Site) -> Result<(), ApiError> {
     CURRENT.scan().clear(&site.store).await?;
     USED.scan().clear(&site.store).await?;

@@ -16,8 +16,8 @@ use aspen_jobs::{JobType, type_key};
 use aspen_table::{AnyStore, Watch};
 use aspen_worker::{Task, Worker, WorkerOptions};
 use bytes::Bytes;
+use net_task::spawn_blocking;
 use net_wasm::{Host, Level, Limits, Module, WasmError};
-use tokio::task::spawn_blocking;
 
 use crate::limits::{MAX_JOB_MODULE_BYTES, PLUGIN_CALL_TIME, PLUGIN_FUEL, PLUGIN_MEMORY_BYTES};
 use crate::site::Shared;
@@ -59,7 +59,7 @@ async fn work(site: &Arc<Shared>, slots: u32) -> Result<(), ApiError> {
     )?;
     let take = async {
         while let Some(task) = worker.next().await? {
-            tokio::spawn(attempt(site.clone(), Arc::new(JobHost(task))));
+            net_task::spawn(attempt(site.clone(), Arc::new(JobHost(task))));
         }
         Ok(())
     };

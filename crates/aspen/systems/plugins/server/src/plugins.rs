@@ -138,7 +138,7 @@ impl Plugins {
     /// Ends all plugins.
     pub(crate) async fn stop(&self, within: Duration) {
         let running = self.slots().into_iter().filter_map(|(_, slot)| slot.running());
-        let ends: Vec<_> = running.map(|running| tokio::spawn(running.end(within))).collect();
+        let ends: Vec<_> = running.map(|running| net_task::spawn(running.end(within))).collect();
         for end in ends {
             // A plugin that fails while it ends has ended.
             let _ = end.await;

@@ -208,9 +208,9 @@ impl Slot {
         let running = Arc::new(load(site, plugin, self.counts.clone(), self.log.clone()).await?);
         let weak = || Arc::downgrade(&running);
         let tasks = [
-            Task(tokio::spawn(timers::run(weak()))),
-            Task(tokio::spawn(events::run(weak()))),
-            Task(tokio::spawn(self_check(weak()))),
+            Task(net_task::spawn(timers::run(weak()))),
+            Task(net_task::spawn(events::run(weak()))),
+            Task(net_task::spawn(self_check(weak()))),
         ];
         lock(&running.tasks).extend(tasks);
         Ok(running)
@@ -239,7 +239,7 @@ impl Slot {
         let is_replaced = new.is_some();
         let Some(old) = self.replace(new) else { return };
         match is_replaced {
-            true => drop(tokio::spawn(old.end(DRAIN))),
+            true => drop(net_task::spawn(old.end(DRAIN))),
             false => {
                 self.set_state(State::Stopping, "");
                 old.end(STOP).await;

@@ -24,7 +24,7 @@ pub(crate) async fn run(running: Weak<Running>) {
         tasks.retain(|name, (timer, _)| wanted.get(name) == Some(timer));
         for (name, timer) in wanted {
             let begin = || {
-                let task = tokio::spawn(keep(running.clone(), timer.clone()));
+                let task = net_task::spawn(keep(running.clone(), timer.clone()));
                 (timer.clone(), Task(task))
             };
             tasks.entry(name).or_insert_with(begin);

@@ -75,11 +75,13 @@ impl Forwarder {
     }
 
     /// Opens a connection, to find out whether that is possible.
+    #[net_task::boxed]
     pub async fn check(&self, target: &str) -> Result<(), ForwardError> {
         self.connect(target).await.map(drop)
     }
 
     /// Forwards every connection to one target, until the listener fails.
+    #[net_task::boxed]
     pub async fn serve(&self, listener: TcpListener, target: &str) {
         self.each(listener, |forwarder, connection| {
             let target = target.to_owned();
@@ -109,7 +111,7 @@ impl Forwarder {
                 }
             };
             let served = serve(self.clone(), connection);
-            tokio::spawn(async move {
+            net_task::spawn(async move {
                 if let Err(error) = served.await {
                     tracing::warn!(%error, "a connection failed");
                 }

@@ -22,6 +22,7 @@ struct Asked {
 
 impl Forwarder {
     /// Serves HTTP clients that use this process as their proxy, until the listener fails.
+    #[net_task::boxed]
     pub async fn serve_http(&self, listener: TcpListener) {
         self.each(listener, serve).await;
     }

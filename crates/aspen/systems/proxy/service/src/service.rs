@@ -161,7 +161,7 @@ async fn open(
     let ticket = OsRng.next_u64();
     proxy.waiting().insert(ticket, Connection { client: client.node_id(), socket, place });
     let waiting = proxy.clone();
-    tokio::spawn(async move {
+    net_task::spawn(async move {
         tokio::time::sleep(TAKE).await;
         waiting.waiting().remove(&ticket);
     });

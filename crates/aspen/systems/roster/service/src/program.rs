@@ -29,6 +29,7 @@ impl Program {
     /// Starts a node with a new identity and the token of `client`. It knows its peers when this returns.
     ///
     /// `FORBIDDEN` if the token has no right for channels or calls.
+    #[net_task::boxed]
     pub async fn join(client: &Client) -> Result<Self, ApiError> {
         let granted = client.send(GetProgramRights {}).await?;
         let guest_key =
@@ -42,7 +43,7 @@ impl Program {
             Follower { client: client.on(node.clone()), peers, own, parent, sequence: 0 };
         while follower.sync(Duration::ZERO).await? {}
         let (refused, refusal) = watch::channel(None);
-        tokio::spawn(async move { refused.send_replace(follower.run().await) });
+        net_task::spawn(async move { refused.send_replace(follower.run().await) });
         Ok(Self { node, refusal })
     }
 

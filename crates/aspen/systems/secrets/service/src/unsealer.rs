@@ -282,7 +282,7 @@ impl Unsealer {
     async fn store_keys(&self, keyring: &Keyring) {
         let (Some(file), keys) = (self.file.clone(), keyring.seal_keys()) else { return };
         // The file is often on a network disk, which may hang.
-        let stored = tokio::task::spawn_blocking(move || match file.keep(&keys) {
+        let stored = net_task::spawn_blocking(move || match file.keep(&keys) {
             Ok(true) => None,
             Ok(false) => Some(format!(
                 "{} has the seal key of another cluster and stays unchanged: name another file with \

@@ -10,6 +10,7 @@ use net_types::Failure;
 pub use requests::*;
 
 /// Runs a query with the client's token, at the first member that is ready.
+#[net_task::boxed]
 pub async fn query(client: &Client, query: &Query) -> Result<Answer, Failure> {
     // The query carries the token itself, so there is no access to renew.
     let member = Access::open(client, OpenSql {}, |_| u32::MAX.into()).await?.member();

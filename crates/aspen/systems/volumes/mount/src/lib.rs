@@ -64,6 +64,7 @@ pub struct MountedVolume(Arc<Mount>);
 
 impl MountedVolume {
     /// Begins a session with a volume. System calls fail after the client's deadline.
+    #[net_task::boxed]
     pub async fn open(
         client: Client,
         name: &str,
@@ -99,6 +100,7 @@ impl MountedVolume {
     }
 
     /// Sends the remaining writes, and ends the session with its locks. Failures are logged.
+    #[net_task::boxed]
     pub async fn close(&self) {
         self.0.close().await;
     }

@@ -184,8 +184,7 @@ impl Mount {
             self.notifier.get().filter(|_| edits != node.state().purged_edits).cloned()
         {
             // The kernel waits here for reads of these pages, which other tasks answer.
-            let dropped =
-                tokio::task::spawn_blocking(move || kernel.inval_inode(inode, 0, 0)).await;
+            let dropped = net_task::spawn_blocking(move || kernel.inval_inode(inode, 0, 0)).await;
             dropped.ok().and_then(std::result::Result::ok).ok_or(Errno::EIO)?;
             node.state().purged_edits = edits;
         }

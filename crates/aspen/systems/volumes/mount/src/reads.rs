@@ -118,7 +118,7 @@ impl Mount {
                 read_ahead.fetched = next.end;
                 let (mount, node) = (self.clone(), handle.node.clone());
                 // The reader gets an error when it arrives there.
-                tokio::spawn(async move { drop((mount.fetch(&node, &next).await, place)) });
+                net_task::spawn(async move { drop((mount.fetch(&node, &next).await, place)) });
             }
         }
         let extents = self.fetch(&handle.node, &range).await?;

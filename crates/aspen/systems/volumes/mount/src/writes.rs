@@ -172,7 +172,7 @@ impl Mount {
         let bytes = state.unsent.add(&self.unsent_bytes, attributes, Some(extent));
         if bytes >= BATCH_BYTES && bytes - length - OVERHEAD_BYTES < BATCH_BYTES {
             let (mount, node) = (self.clone(), handle.node.clone());
-            tokio::spawn(async move { mount.flush(&node).await });
+            net_task::spawn(async move { mount.flush(&node).await });
         }
         Ok(())
     }
@@ -296,7 +296,7 @@ impl Mount {
         for extents in writes {
             self.send_update(update, Some(Edit::Write { extents, is_append })).await?;
         }
-        tokio::spawn(hold.end());
+        net_task::spawn(hold.end());
         Ok(())
     }
 

@@ -87,7 +87,7 @@ fn stopped(_: tokio::task::JoinError) -> ApiError {
 async fn outside_share<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::spawn(work).await.map_err(stopped)?
+    net_task::spawn(work).await.map_err(stopped)?
 }
 
 /// Volumes have no settings.

@@ -75,7 +75,7 @@ impl<W: World> Host<W> {
             read: self.inputs.read(),
             inputs: self.inputs.ids(),
             output_at,
-            state: tokio::spawn(async move { world.save(&name, &team, state).await }),
+            state: net_task::spawn(async move { world.save(&name, &team, state).await }),
         }
     }
 

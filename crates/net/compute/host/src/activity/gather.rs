@@ -53,7 +53,7 @@ impl Gather {
                 Ok(host.supervised().iter().map(DaemonRow::from).collect())
             };
             let daemons = daemons.get(LOOK_TIME, supervised).await.newest;
-            let look = tokio::task::spawn_blocking(move || parts.inspect(own));
+            let look = net_task::spawn_blocking(move || parts.inspect(own));
             let mut activity = look.await.map_err(|error| error.to_string())?;
             activity.daemons = daemons.map(|(_, daemons)| daemons.to_vec()).unwrap_or_default();
             activity

@@ -62,7 +62,7 @@ impl<T: Send + Sync + 'static> Recent<T> {
         });
         if is_due {
             let own = self.clone();
-            tokio::spawn(async move {
+            net_task::spawn(async move {
                 let found = seek.await;
                 own.0.send_modify(|known| {
                     known.is_sought = false;

@@ -41,6 +41,7 @@ pub struct LostPage {
 
 impl Monitor {
     /// The next units that cannot be read. Returns within a few seconds.
+    #[net_task::boxed]
     pub async fn lost(&self, mut at: Cursor) -> LostPage {
         let (mut lost, begun) = (LostPage::default(), Instant::now());
         while let Some(dataset) = self.datasets().get(at.dataset) {

@@ -55,7 +55,7 @@ impl Run {
             |dataset: &&Arc<dyn Dataset>| !question.is_for_good || dataset.needs_handover();
         let datasets: Vec<_> = datasets.iter().filter(counts).cloned().collect();
         let (done, result) = watch::channel(None);
-        let task = tokio::spawn(async move {
+        let task = net_task::spawn(async move {
             join_all(datasets.iter().map(|dataset| list(&**dataset, &survey))).await;
             done.send_replace(Some((Arc::new(lock(&survey).clone()), Instant::now())));
         });

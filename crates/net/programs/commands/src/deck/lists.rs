@@ -28,6 +28,7 @@ const AUDIT: &[Column] = &[
 ];
 
 /// The blobs that nodes keep: those with a fault first, then the largest.
+#[net_task::boxed(?Send)]
 pub async fn blobs(blobs: &Blobs, query: &Query, printer: &Printer) -> Result<List, Failure> {
     let (mut found, silent) = blobs.list().await?;
     found.sort_by_key(|blob| (blob.is_readable(), blob.damaged.is_empty(), Reverse(blob.bytes)));
@@ -59,6 +60,7 @@ pub async fn blobs(blobs: &Blobs, query: &Query, printer: &Printer) -> Result<Li
 }
 
 /// The audit of the mesh and further `deeds`, the newest first.
+#[net_task::boxed(?Send)]
 pub async fn audit(
     mesh: &Mesh,
     mut deeds: Vec<Deed>,

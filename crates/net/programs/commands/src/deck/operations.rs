@@ -14,6 +14,7 @@ use crate::{Failure, Mesh, Printer};
 const DRAIN_TIME: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Previews or performs an operation. Returns lines for people.
+#[net_task::boxed(?Send)]
 pub async fn operate(
     mesh: &Mesh,
     signer: &Signer,

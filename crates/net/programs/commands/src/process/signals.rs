@@ -37,6 +37,7 @@ impl Signals {
     }
 
     /// The exit code of a process that the next signal ends, as shells tell it.
+    #[net_task::boxed(?Send)]
     pub async fn next_code(&mut self) -> u8 {
         128 + self.next().await.as_raw_value() as u8
     }

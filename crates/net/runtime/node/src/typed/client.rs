@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_directory::caps::Predicate;
 use net_rpc::limits::CALL_WINDOW_CHUNKS;
-use net_rpc::{CallOptions, Codec, RpcError, ServiceName, Shape, Side, TraceContext};
+use net_rpc::{CallOptions, Codec, RpcError, RpcReply, ServiceName, Shape, Side, TraceContext};
 use net_types::limits::DEFAULT_CALL_DEADLINE;
 use net_types::{NodeId, lock};
 use serde::Serialize;
@@ -174,14 +174,7 @@ impl Client {
         let body = encode(codec, request).map_err(RpcError::TooLarge)?;
         let mut watched = Watched::new(&method, Shape::Unary, body.len());
         watched.peer = self.peer;
-        let reply = async {
-            let options = self.options(&method, DEFAULT_CALL_DEADLINE)?;
-            match self.peer {
-                Some(peer) => self.node.call(peer, &method.name, body, options.call).await,
-                None => self.node.call_any(&method.name, body, &options).await,
-            }
-        };
-        let answer = match reply.await {
+        let answer = match self.send(&method, body).await {
             Ok(reply) => {
                 watched.response_bytes = reply.body.len();
                 decode_reply(codec, &reply.body)
@@ -192,7 +185,17 @@ impl Client {
         answer
     }
 
+    /// The part of a unary call that is the same for all types.
+    async fn send(&self, method: &Method, body: Bytes) -> Result<RpcReply, RpcError> {
+        let options = self.options(method, DEFAULT_CALL_DEADLINE)?;
+        match self.peer {
+            Some(peer) => self.node.call(peer, &method.name, body, options.call).await,
+            None => self.node.call_any(&method.name, body, &options).await,
+        }
+    }
+
     /// Opens a call with streams.
+    #[net_task::boxed]
     async fn open(
         &self,
         method: &str,

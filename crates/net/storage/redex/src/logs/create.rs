@@ -20,6 +20,7 @@ use crate::{Log, LogsError, Manifest, Settings, admin};
 
 impl Logs {
     /// Creates a log on nodes in different zones, else on different machines, and with much free space.
+    #[net_task::boxed]
     pub async fn create(&self, name: &str, mut settings: Settings) -> Result<Log, LogsError> {
         let name = name_of(name)?;
         settings = admin::settings_for(&name, settings);

@@ -269,7 +269,7 @@ impl net_replica::Store for Disk {
     fn save_members(&mut self, members: &Members) {
         let (place, manifest) = (self.place.clone(), self.manifest.with(members));
         let (news, written, members) = (self.news.clone(), self.written.clone(), members.clone());
-        tokio::task::spawn_blocking(move || {
+        net_task::spawn_blocking(move || {
             let mut written = lock_for_disk(&written);
             if members.epoch > *written {
                 if let Err(error) = files::write_manifest(&place, &manifest) {

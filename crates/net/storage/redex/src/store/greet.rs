@@ -154,7 +154,7 @@ impl Store {
         if let Some(memory) = heard.yours.filter(|it| starts.judge(*it) != Verdict::Current) {
             // With many logs this takes longer than the peer waits.
             let store = self.clone();
-            let handled = tokio::spawn(async move {
+            let handled = net_task::spawn(async move {
                 store.fall_behind(peer, memory).await?;
                 store.compare_unshared(peer).await
             });

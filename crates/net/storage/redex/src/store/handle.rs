@@ -136,7 +136,7 @@ impl ReplicaHandle {
             .ok_or_else(|| OpenError::Failed(LogsError::Settings("invalid id of a log".into())))?;
         let (folder, of_log, pool) = (place.join("events"), place.clone(), shared.pool.clone());
         let (is_unsynced, is_shared) = (manifest.settings.sync_ms > 0, manifest.members.len() > 1);
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = net_task::spawn_blocking(move || {
             let known = files::read_known(&of_log)?;
             let disk = Arc::new(FsDisk::open(folder)?);
             let options = LogOptions {
@@ -207,7 +207,7 @@ impl ReplicaHandle {
             was_recovered,
             is_over: false,
         };
-        tokio::spawn(task.run());
+        net_task::spawn(task.run());
         Ok(Self { place, own, log, inputs, view, is_full, names, entry_check })
     }
 

@@ -153,8 +153,8 @@ impl Store {
         store.update_disk_state();
         store.open_all().await.map_err(|error| fail(&error))?;
         store.shared.peers.begin(Arc::downgrade(&store));
-        tokio::spawn(greet::keep_greeting(node.clone(), Arc::downgrade(&store)));
-        tokio::spawn(tend(Arc::downgrade(&store), broken_logs));
+        net_task::spawn(greet::keep_greeting(node.clone(), Arc::downgrade(&store)));
+        net_task::spawn(tend(Arc::downgrade(&store), broken_logs));
         Ok(store)
     }
 
@@ -398,7 +398,7 @@ impl Store {
             (_, [REMOVED]) => {
                 // The log was removed while this node was away.
                 let (store, id) = (self.clone(), held.manifest().id.clone());
-                tokio::spawn(async move { store.remove(&id).await });
+                net_task::spawn(async move { store.remove(&id).await });
             }
             (Held::Running(handle), [MISSING]) => handle.is_missing_at(from),
             (Held::Running(handle), _) => {
@@ -466,10 +466,10 @@ async fn tend(store: Weak<Store>, mut broken: mpsc::UnboundedReceiver<Broken>) {
                 .await;
             }
             Ok(Some(Broken::Damaged(log))) => {
-                tokio::spawn(repair::repair(Arc::downgrade(&store), log));
+                net_task::spawn(repair::repair(Arc::downgrade(&store), log));
             }
             Ok(Some(Broken::Differs(log, why))) => {
-                tokio::spawn(diverged::give_up(Arc::downgrade(&store), log, why));
+                net_task::spawn(diverged::give_up(Arc::downgrade(&store), log, why));
             }
             Ok(Some(Broken::Replaced(log))) => {
                 if let Err(error) = store.leave(&log).await {

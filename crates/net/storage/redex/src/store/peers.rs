@@ -47,7 +47,7 @@ impl Line {
         let (sender, frames) = mpsc::channel(MAX_WAITING_REPLICATION);
         let bytes = Arc::new(AtomicUsize::new(0));
         let queue = Queue { frames, bytes: bytes.clone() };
-        tokio::spawn(carry(node.clone(), store.clone(), to, queue));
+        net_task::spawn(carry(node.clone(), store.clone(), to, queue));
         Self { frames: sender, bytes }
     }
 
@@ -140,7 +140,7 @@ impl Peers {
         for member in members.filter(|member| *member != self.node.node_id()) {
             let node = self.node.clone();
             let keep =
-                || tokio::spawn(async move { node.keep_session(member).await }).abort_handle();
+                || net_task::spawn(async move { node.keep_session(member).await }).abort_handle();
             kept.entry(member).or_insert_with(keep);
         }
     }
@@ -180,7 +180,7 @@ impl Peers {
     pub(crate) fn have_held(&self, member: NodeId, manifest: &Manifest) {
         let client = self.node.client(STORAGE).at(member);
         let hold = HostReplica { manifest: manifest.clone(), is_late: true };
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             let answer: Result<LogsResult<()>, RpcError> = client.call(HOLD, &hold).await;
             if let Ok(Err(error)) = answer {
                 tracing::warn!(target: "net::logs", log = %hold.manifest.name, %member, %error, "a replica is missing");

@@ -59,7 +59,7 @@ pub(crate) async fn read(
 pub(crate) async fn apart<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LogsError> + Send + 'static,
 ) -> Result<T, LogsError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = net_task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(LogsError::Storage(error.to_string())))
 }
 

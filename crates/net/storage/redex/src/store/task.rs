@@ -447,7 +447,7 @@ impl Task {
             let (log, news, settings) =
                 (self.disk.log.clone(), self.news.clone(), settings.clone());
             let committed = self.replica.committed();
-            tokio::task::spawn_blocking(move || {
+            net_task::spawn_blocking(move || {
                 if let Ok(position) = expired(&log, committed, &settings, earliest_wall_clock()) {
                     let _ = news.send(ReplicaInput::Expired(position));
                 }
@@ -463,7 +463,7 @@ impl Task {
         }
         self.known_next = next;
         let (place, opening) = (self.disk.place.clone(), self.disk.log.opening());
-        tokio::task::spawn_blocking(move || {
+        net_task::spawn_blocking(move || {
             if let Err(error) = files::write_known(&place, Known { opening, next }) {
                 tracing::warn!(target: "net::logs", place = %place.display(), %error, "cannot note what a log has");
             }
@@ -562,7 +562,7 @@ impl Task {
             return self.replica.send_entries(to, from, entries, &self.disk);
         }
         let (log, news) = (self.disk.log.clone(), self.news.clone());
-        tokio::task::spawn_blocking(move || {
+        net_task::spawn_blocking(move || {
             let news_of_read = match log.read(range, MAX_REPLICATED_BYTES) {
                 Ok(entries) => ReplicaInput::Read(to, from, entries),
                 Err(error) => ReplicaInput::Failed(format!("cannot read events: {error}")),

@@ -36,7 +36,7 @@ pub(super) async fn run(client: &Client, file: &Path, is_hex: bool) -> Result<Ou
     let reader = input::open(file)?;
     let named = input::named(file);
     let (sender, mut batches) = mpsc::channel(WAITING_BATCHES);
-    let reading = tokio::task::spawn_blocking(move || read(reader, Sink::new(sender, is_hex)));
+    let reading = net_task::spawn_blocking(move || read(reader, Sink::new(sender, is_hex)));
     let mut count = 0usize;
     let is_shown = io::stderr().is_terminal();
     let so_far = |count: usize| format!("{count} keys are set, in the order of the file");

@@ -87,7 +87,7 @@ impl Worker<'_> {
         command.env("ASPEN_ATTEMPT", item.info.attempts.to_string());
         let mut process = Process::spawn(command)?;
         let (stdin, payload) = (process.take_stdin(), item.payload.clone());
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             if let Some(mut stdin) = stdin {
                 // A command need not read all of it.
                 let _ = stdin.write_all(&payload).await;

@@ -59,7 +59,7 @@ impl Counting {
         logs.daemons().run(DAEMON, new).await.map_err(|e| failed("a daemon")(&e))?;
         let clicks = logs.open(CLICKS).await.map_err(|e| failed(CLICKS)(&e))?;
         let (stop, mut stopped) = watch::channel(false);
-        let events = tokio::spawn(async move {
+        let events = net_task::spawn(async move {
             let mut count = 0_u64;
             while timeout(PACE, stopped.wait_for(|stop| *stop)).await.is_err() {
                 // It waits, and repeats itself, while a node is lost.

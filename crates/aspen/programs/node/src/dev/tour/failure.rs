@@ -76,7 +76,7 @@ pub(super) async fn kill_leader_while_writing(
     for i in 0..WRITERS {
         let client = cluster.new_client()?;
         let (stop, after) = (should_stop.clone(), killed_rx.clone());
-        writers.push(tokio::spawn(writer(client, i, stop, after, recovered_tx.clone())));
+        writers.push(net_task::spawn(writer(client, i, stop, after, recovered_tx.clone())));
     }
     tokio::time::sleep(AROUND).await;
     let node = cluster.leader().await?;

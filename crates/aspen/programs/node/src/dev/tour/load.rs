@@ -39,7 +39,7 @@ pub(super) async fn write_keys(cluster: &DevCluster) -> Result<(), DevError> {
     let mut writers = Vec::new();
     for (i, client) in (0..CLIENTS).zip(clients) {
         let bar = bar.clone();
-        writers.push(tokio::spawn(async move {
+        writers.push(net_task::spawn(async move {
             let mut latencies = Vec::new();
             for number in (i..KEYS).step_by(CLIENTS as usize) {
                 let (key, value) = (tour_key(number)?, value(number));

@@ -126,6 +126,7 @@ pub struct Recovered {
 
 /// Makes the node of a data folder the only member of its cluster, for when a majority is lost for good.
 /// The node must not run.
+#[net_task::boxed]
 pub async fn recover(config: ClusterConfig) -> Result<Recovered, StartError> {
     let Folder { log, store, file, .. } = open(&config)?;
     // On a full disk it says so.

@@ -185,7 +185,7 @@ impl VoterProbe {
     pub(crate) fn meet(self: &Arc<Self>, peer: &PeerAddr) {
         self.addresses.note(peer);
         let (voter_probe, peer) = (Arc::downgrade(self), peer.clone());
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             for _ in 0..MEETING_ATTEMPTS {
                 let Some(question) = voter_probe.upgrade().map(|own| own.ask_one(&peer)) else {
                     return;

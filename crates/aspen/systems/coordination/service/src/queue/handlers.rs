@@ -96,7 +96,7 @@ async fn step<S: KeyValueStore + Clone>(
 /// Deletes the rows of removed items. The items are gone already, so the caller need not wait for the end.
 async fn clean_up<S: KeyValueStore + Clone>(queues: &Queues<S>, name: &Key) {
     let (queues, name) = (queues.clone(), name.clone());
-    let cleaning = tokio::spawn(async move {
+    let cleaning = net_task::spawn(async move {
         while let Ok((_, 1..)) = step(&queues, &name, None, QueueOperation::Clean).await {}
     });
     // Later operations delete what is left.

@@ -113,7 +113,7 @@ impl QueueSlot {
         value: Bytes,
     ) -> Result<Self, Status> {
         // If the caller gives up meanwhile, the task drops the place, which deletes the key.
-        let enter = tokio::spawn(Self::enter(session.clone(), name.clone(), lease, value));
+        let enter = net_task::spawn(Self::enter(session.clone(), name.clone(), lease, value));
         enter.await.map_err(|_| Status::STOPPED)?
     }
 
@@ -193,7 +193,7 @@ impl Drop for QueueSlot {
         }
         let (session, key, created) = (self.session.clone(), self.key.clone(), self.created);
         let lease = lease_id(self.lease).ok().filter(|_| self.owns_lease);
-        tokio::spawn(async move {
+        net_task::spawn(async move {
             // If this fails, the lease ends the key.
             if let Some(lease_id) = lease {
                 return drop(session.try_ask(&LeaseRevoke { lease_id }).await);

@@ -83,7 +83,7 @@ impl KeyCache {
             }
             has_worked
         };
-        tokio::task::spawn_blocking(work).await.unwrap_or(false)
+        net_task::spawn_blocking(work).await.unwrap_or(false)
     }
 }
 

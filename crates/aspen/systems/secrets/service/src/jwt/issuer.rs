@@ -82,7 +82,7 @@ impl Issuer {
     /// Fails unless the issuer has keys that work.
     pub(crate) async fn check_keys(&self) -> Result<(), Failure> {
         let issuer = self.clone();
-        let keys = tokio::task::spawn_blocking(move || issuer.keys()).await;
+        let keys = net_task::spawn_blocking(move || issuer.keys()).await;
         let why = match keys.map_err(|_| internal("the node is stopping"))? {
             Ok(keys) if keys.is_empty() => {
                 "it has no RSA, P-256, P-384 or Ed25519 key for signatures".to_owned()

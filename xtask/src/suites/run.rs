@@ -56,7 +56,8 @@ fn parse<'a>(words: &[&'a str]) -> Result<Options<'a>, String> {
                 options.minutes = Some(count);
             }
             "--shard" => {
-                options.shard = Some(parse_shard(value()?).ok_or("--shard needs K/N, such as 1/4")?)
+                options.shard =
+                    Some(parse_shard(value()?).ok_or("--shard needs K/N, such as 1/4")?);
             }
             option if option.starts_with('-') => {
                 return Err(format!("unknown option {option}\n\n{USAGE}"));

@@ -145,9 +145,13 @@ impl Table {
         self.ignored.iter().filter(|test| test.suite() == Some(&suite.name))
     }
 
-    /// Whether a change of `path` calls for the suite: the path is in its folders, or has one of its tests.
-    fn covers(&self, suite: &Suite, path: &str) -> bool {
-        suite.folder_of(path).is_some() || self.marked(suite).any(|test| test.file == path)
+    /// How close a changed `path` is to a suite: the length of the suite's folder, or of the whole path if the
+    /// file has one of the suite's tests. `None` if the suite does not cover the path.
+    fn closeness(&self, suite: &Suite, path: &str) -> Option<usize> {
+        if self.marked(suite).any(|test| test.file == path) {
+            return Some(path.len());
+        }
+        suite.folder_of(path).map(str::len)
     }
 
     /// The suite that runs the tests of a crate which `cargo test` leaves out.
@@ -241,7 +245,7 @@ mod tests {
             table.marked_arguments(storms),
             "--no-fail-fast --lib -p blobs -p node -- --ignored many_seeds"
         );
-        assert!(table.covers(storms, "blobs/src/model.rs"));
-        assert!(!table.covers(storms, "node/tests/it/s3.rs"));
+        assert!(table.closeness(storms, "blobs/src/model.rs").is_some());
+        assert!(table.closeness(storms, "node/tests/it/s3.rs").is_none());
     }
 }

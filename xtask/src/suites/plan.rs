@@ -6,15 +6,31 @@ use super::{Suite, Table, When};
 
 /// The suites that always run, and then those that cover the changes. `changes` has the paths of each commit,
 /// the newest first, and the suites keep that order. Among the suites of one commit, the quickest comes first.
+///
+/// A suite waits until the end if another suite is closer to each of its changes. Otherwise the suites for all
+/// systems would use up the time of the one system that has changed.
 pub(super) fn for_changes<'t>(table: &'t Table, changes: &[Vec<String>]) -> Vec<&'t Suite> {
-    let mut changed = Vec::new();
-    for suite in table.suites.iter().filter(|suite| suite.when == When::Changed) {
-        let is_covered = |paths: &Vec<String>| paths.iter().any(|path| table.covers(suite, path));
-        changed.extend(changes.iter().position(is_covered).map(|age| (age, suite)));
+    let optional = || table.suites.iter().filter(|suite| suite.when == When::Changed);
+    let mut ranked = Vec::new();
+    for (age, paths) in changes.iter().enumerate() {
+        for path in paths {
+            let matches: Vec<_> =
+                optional().filter_map(|it| Some((table.closeness(it, path)?, it))).collect();
+            let closest = matches.iter().map(|(closeness, _)| *closeness).max();
+            for (closeness, suite) in matches {
+                let is_broad = Some(closeness) != closest;
+                ranked.push(((is_broad, age, suite.minutes), suite));
+            }
+        }
     }
-    changed.sort_by_key(|(age, suite)| (*age, suite.minutes));
-    let always = table.suites.iter().filter(|suite| suite.when == When::Always);
-    always.chain(changed.into_iter().map(|(_, suite)| suite)).collect()
+    ranked.sort_by_key(|(rank, _)| *rank);
+    let mut chosen: Vec<_> = table.suites.iter().filter(|it| it.when == When::Always).collect();
+    for (_, suite) in ranked {
+        if chosen.iter().all(|other| other.name != suite.name) {
+            chosen.push(suite);
+        }
+    }
+    chosen
 }
 
 /// The suites that are not `chosen`, beginning with another one for each `turn`.
@@ -95,11 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn the_suites_of_the_newest_commit_come_first() {
+    fn the_closest_suites_come_first_in_the_order_of_their_commits() {
         let table = table();
-        let changes = ["sql/src/a.rs", "nixos/b", "sdk/python/c.py", "sql/d"];
+        let changes = ["sdk/python/a.py", "nixos/b", "sql/src/c.rs", "sdk/python/d.py"];
         let chosen = for_changes(&table, &changes.map(|path| vec![path.to_owned()]));
-        assert_eq!(names(&chosen), ["core", "sql", "chat", "python"]);
+        assert_eq!(names(&chosen), ["core", "python", "sql", "chat"]);
         assert_eq!(names(&rotation(&table, &chosen, 0)), ["nix"]);
     }
 

@@ -253,16 +253,20 @@ test("a program runs on while it waits for an event or serves a function", async
   const client = other.client("ending");
   const ended = endsWell(`
     const node = await sdk.start();
+    let hasEvent = false;
     const stopped = new Promise((resolve) => {
-      const service = node.serve("ending", { end: () => { service.close(); resolve(); } });
+      const service = node.serve("ending", { heard: () => hasEvent, end: () => { service.close(); resolve(); } });
     });
     stopped.then(() => console.log("stopped"));
     for await (const event of node.subscribe("ending")) {
       console.log(event.text);
       break;
     }
+    hasEvent = true;
   `, "now\nstopped\n");
   await until(async () => (await node.publish("ending", "now")) > 0);
+  // The call could overtake the event, which comes from another node.
+  await until(() => client.call("heard"));
   await client.call("end");
   await ended;
 });

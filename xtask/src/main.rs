@@ -69,7 +69,18 @@ const STEPS: &[Step] = &[
     Step { name: "doc", about: "cargo doc, warnings denied", run: commands::doc },
 ];
 
+/// `println!` panics when the reader of a pipe has left, as in `cargo xtask test --list | head`.
+fn end_quietly_on_a_closed_pipe() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !panic.payload_as_str().is_some_and(|text| text.contains("stdout: Broken pipe")) {
+            report(panic);
+        }
+    }));
+}
+
 fn main() -> ExitCode {
+    end_quietly_on_a_closed_pipe();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let result = match words.as_slice() {

@@ -44,6 +44,8 @@ struct Suite {
 enum When {
     /// With every change.
     Always,
+    /// If its folders have changed, and in every gate.
+    Gate,
     /// If its folders have changed, and in the gate's rotation.
     #[default]
     Changed,
@@ -52,6 +54,11 @@ enum When {
 }
 
 impl Suite {
+    /// Whether it runs before the other suites, and even when the time is short.
+    fn is_required(&self) -> bool {
+        matches!(self.when, When::Always | When::Gate)
+    }
+
     fn uses(&self, variable: &str) -> bool {
         self.commands.iter().any(|command| command.contains(variable))
     }

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use super::{Suite, Table, When};
 
-/// The suites that always run, and then those that cover the changes. `changes` has the paths of each commit,
+/// The required suites, and then those that cover the changes. `changes` has the paths of each commit,
 /// the newest first, and the suites keep that order. Among the suites of one commit, the quickest comes first.
 ///
 /// A suite waits until the end if another suite is closer to each of its changes. Otherwise the suites for all
 /// systems would use up the time of the one system that has changed.
-pub(super) fn for_changes<'t>(table: &'t Table, changes: &[Vec<String>]) -> Vec<&'t Suite> {
+pub(super) fn for_changes<'t>(
+    table: &'t Table,
+    changes: &[Vec<String>],
+    is_gate: bool,
+) -> Vec<&'t Suite> {
     let optional = || table.suites.iter().filter(|suite| suite.when == When::Changed);
     let mut ranked = Vec::new();
     for (age, paths) in changes.iter().enumerate() {
@@ -24,7 +28,11 @@ pub(super) fn for_changes<'t>(table: &'t Table, changes: &[Vec<String>]) -> Vec<
         }
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut chosen: Vec<_> = table.suites.iter().filter(|it| it.when == When::Always).collect();
+    let has_changed =
+        |suite: &Suite| changes.iter().flatten().any(|it| suite.folder_of(it).is_some());
+    let is_due = |suite: &&Suite| is_gate || suite.when == When::Always || has_changed(suite);
+    let mut chosen: Vec<_> =
+        table.suites.iter().filter(|it| it.is_required()).filter(is_due).collect();
     for (_, suite) in ranked {
         if chosen.iter().all(|other| other.name != suite.name) {
             chosen.push(suite);
@@ -97,7 +105,7 @@ mod tests {
     fn table() -> Table {
         let suites = vec![
             Suite { minutes: 20, ..suite("sql", "sql", "") },
-            Suite { when: When::Always, minutes: 10, ..suite("core", "crates", "") },
+            Suite { when: When::Gate, minutes: 10, ..suite("core", "crates", "") },
             Suite { minutes: 5, ..suite("python", "sdk/python", "") },
             suite("chat", "sdk", ""),
             suite("nix", "nix", ""),
@@ -114,9 +122,17 @@ mod tests {
     fn the_closest_suites_come_first_in_the_order_of_their_commits() {
         let table = table();
         let changes = ["sdk/python/a.py", "nixos/b", "sql/src/c.rs", "sdk/python/d.py"];
-        let chosen = for_changes(&table, &changes.map(|path| vec![path.to_owned()]));
+        let chosen = for_changes(&table, &changes.map(|path| vec![path.to_owned()]), true);
         assert_eq!(names(&chosen), ["core", "python", "sql", "chat"]);
         assert_eq!(names(&rotation(&table, &chosen, 0)), ["nix"]);
+    }
+
+    #[test]
+    fn a_developer_gets_only_the_suites_of_the_changes() {
+        let table = table();
+        let chosen = |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], false));
+        assert_eq!(chosen("sql/src/main.rs"), ["sql"]);
+        assert_eq!(chosen("crates/kv/src/lib.rs"), ["core"]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::plan::{self, Budget, minutes};
-use super::{Suite, Table, When, changes};
+use super::{Suite, Table, changes};
 use crate::commands::command;
 use crate::repo::Repo;
 
@@ -142,7 +142,7 @@ fn choose<'t>(root: &Path, table: &'t Table, options: &Options) -> Result<Vec<&'
     if !options.is_gate && changes.iter().all(Vec::is_empty) {
         return Ok(Vec::new());
     }
-    Ok(plan::for_changes(table, &changes))
+    Ok(plan::for_changes(table, &changes, options.is_gate))
 }
 
 fn print_suites(suites: &[&Suite]) {
@@ -173,7 +173,7 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn suite(&mut self, suite: &'a Suite) -> Result<(), String> {
-        if suite.when != When::Always && !self.budget.fits(suite) {
+        if !suite.is_required() && !self.budget.fits(suite) {
             self.results.push((suite, Outcome::LeftOut, Duration::ZERO));
             return Ok(());
         }
@@ -209,7 +209,7 @@ impl<'a> Run<'a> {
             if status.code() == Some(TIMED_OUT)
                 && started.elapsed().as_secs() + 1 >= deadline.as_secs()
             {
-                if deadline < hang && failed.is_empty() && suite.when != When::Always {
+                if deadline < hang && failed.is_empty() && !suite.is_required() {
                     return Ok(Outcome::LeftOut);
                 }
                 failed.push(format!("{line} (timed out)"));

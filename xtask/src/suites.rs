@@ -5,6 +5,8 @@
 
 mod changes;
 pub(crate) mod check;
+mod options;
+mod output;
 mod plan;
 pub(crate) mod run;
 
@@ -22,6 +24,8 @@ const MARK: &str = "cargo xtask test ";
 const CRATES: &str = "$CRATES";
 /// In a command: the arguments of `cargo test` for the ignored tests that name the suite.
 const MARKED: &str = "$MARKED";
+/// In a command: the name of the only test to run, or nothing.
+const TEST: &str = "$TEST";
 
 /// An entry of the table. The table's header describes the fields.
 #[derive(Debug, Default, Deserialize)]
@@ -36,6 +40,8 @@ struct Suite {
     minutes: u32,
     #[serde(default)]
     when: When,
+    #[serde(default, rename = "root")]
+    needs_root: bool,
 }
 
 /// When a suite runs without being named. `--all` runs every suite.
@@ -104,6 +110,8 @@ struct Crate {
     /// Whether a plain `cargo test` runs its tests.
     is_default: bool,
     has_tests: bool,
+    /// The names of the crates that it or its tests use.
+    dependencies: Vec<String>,
 }
 
 impl Crate {
@@ -116,6 +124,7 @@ impl Crate {
             is_default: repo.metadata.workspace_default_members.contains(&package.id),
             has_tests: has_doc_tests || sources.any(TextFile::has_tests),
             folder,
+            dependencies: package.dependencies.iter().map(|it| it.name.clone()).collect(),
         }
     }
 }
@@ -152,15 +161,6 @@ impl Table {
         self.ignored.iter().filter(|test| test.suite() == Some(&suite.name))
     }
 
-    /// How close a changed `path` is to a suite: the length of the suite's folder, or of the whole path if the
-    /// file has one of the suite's tests. `None` if the suite does not cover the path.
-    fn closeness(&self, suite: &Suite, path: &str) -> Option<usize> {
-        if self.marked(suite).any(|test| test.file == path) {
-            return Some(path.len());
-        }
-        suite.folder_of(path).map(str::len)
-    }
-
     /// The suite that runs the tests of a crate which `cargo test` leaves out.
     fn suite_of(&self, krate: &Crate) -> Option<&Suite> {
         let suites = self.suites.iter().filter(|suite| suite.uses(CRATES));
@@ -173,19 +173,50 @@ impl Table {
         others.filter(|krate| self.suite_of(krate).is_some_and(|it| it.name == suite.name))
     }
 
-    /// The value of [`CRATES`].
-    fn crates_arguments(&self, suite: &Suite) -> String {
-        let packages = self.crates_of(suite).map(|krate| format!(" -p {}", krate.name));
-        format!("--no-fail-fast{}", packages.collect::<String>())
+    /// The marked tests of a suite; with `only`, those that have this name.
+    fn selected(&self, suite: &Suite, only: Option<&str>) -> Vec<&IgnoredTest> {
+        let matches = |test: &&IgnoredTest| {
+            let path = format!("{}::{}", test.file.trim_end_matches(".rs"), test.function);
+            only.is_none_or(|name| {
+                path.replace('/', "::").contains(name) || name.ends_with(&test.function)
+            })
+        };
+        self.marked(suite).filter(matches).collect()
+    }
+
+    /// The commands to run. With `only`, these are the commands that can run this one test, and those that
+    /// prepare them.
+    fn commands<'s>(&self, suite: &'s Suite, only: Option<&str>) -> Result<Vec<&'s str>, String> {
+        let mut lines: Vec<_> = suite.commands.iter().map(String::as_str).collect();
+        let Some(name) = only else { return Ok(lines) };
+        lines.retain(|line| !line.contains(MARKED) || !self.selected(suite, only).is_empty());
+        let takes_name = |line: &&str| [CRATES, MARKED, TEST].iter().any(|it| line.contains(it));
+        let last = lines.iter().rposition(takes_name);
+        let last = last.ok_or_else(|| {
+            format!("the suite {} has no test {name} that can run alone", suite.name)
+        })?;
+        lines.truncate(last + 1);
+        Ok(lines)
+    }
+
+    /// The environment of a suite's commands.
+    fn variables(&self, suite: &Suite, only: Option<&str>) -> [(&'static str, String); 3] {
+        let test = only.unwrap_or_default();
+        let packages: String = self.crates_of(suite).map(|it| format!("-p {} ", it.name)).collect();
+        [
+            ("CRATES", format!("--no-fail-fast {packages}{test}")),
+            ("MARKED", self.marked_arguments(suite, only)),
+            ("TEST", test.to_owned()),
+        ]
     }
 
     /// The value of [`MARKED`].
-    fn marked_arguments(&self, suite: &Suite) -> String {
+    fn marked_arguments(&self, suite: &Suite, only: Option<&str>) -> String {
         // With the default members, Cargo chooses the features of `cargo test`, and builds all programs.
         let defaults = self.crates.iter().filter(|krate| krate.is_default);
         let mut options: BTreeSet<_> = defaults.map(|it| format!("-p {} ", it.name)).collect();
         let mut names = String::new();
-        for test in self.marked(suite) {
+        for test in self.selected(suite, only) {
             for krate in &self.crates {
                 let Ok(inside) = Path::new(&test.file).strip_prefix(&krate.folder) else {
                     continue;
@@ -210,7 +241,14 @@ mod tests {
     }
 
     pub(super) fn krate(name: &str, folder: &str, is_default: bool) -> Crate {
-        Crate { name: name.to_owned(), folder: folder.to_owned(), is_default, has_tests: true }
+        let dependencies = Vec::new();
+        Crate {
+            name: name.into(),
+            folder: folder.into(),
+            is_default,
+            has_tests: true,
+            dependencies,
+        }
     }
 
     pub(super) fn ignored(file: &str, function: &str, reason: &str) -> IgnoredTest {
@@ -233,8 +271,11 @@ mod tests {
             ],
             ..Table::default()
         };
-        assert_eq!(table.crates_arguments(&table.suites[0]), "--no-fail-fast -p bus");
-        assert_eq!(table.crates_arguments(&table.suites[1]), "--no-fail-fast -p bus-redis");
+        assert_eq!(table.variables(&table.suites[0], None)[0].1, "--no-fail-fast -p bus ");
+        assert_eq!(
+            table.variables(&table.suites[1], Some("acks"))[0].1,
+            "--no-fail-fast -p bus-redis acks"
+        );
     }
 
     #[test]
@@ -249,10 +290,10 @@ mod tests {
         };
         let storms = &table.suites[0];
         assert_eq!(
-            table.marked_arguments(storms),
+            table.marked_arguments(storms, None),
             "--no-fail-fast --lib -p blobs -p node -- --ignored many_seeds"
         );
-        assert!(table.closeness(storms, "blobs/src/model.rs").is_some());
-        assert!(table.closeness(storms, "node/tests/it/s3.rs").is_none());
+        assert!(table.commands(storms, Some("model::many")).is_ok());
+        assert!(table.commands(storms, Some("s3::boto")).is_err());
     }
 }

@@ -22,6 +22,7 @@ pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     let mut found = entries(&table, &files);
     found.extend(folders(&table, &files));
     found.extend(rust_tests(&table));
+    found.extend(hidden_tests(&table, &repo.sources, &scripts));
     found.extend(unused_scripts(&table, &scripts, &repo.sources));
     Ok(found)
 }
@@ -85,14 +86,56 @@ fn rust_tests(table: &Table) -> Vec<Violation> {
     found
 }
 
-/// Whether a file has tests in Python or JavaScript, or is a script that runs tests.
+/// Rust tests that Cargo never sees, or that it skips without the name of a suite.
+fn hidden_tests(table: &Table, sources: &[TextFile], scripts: &[TextFile]) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for file in sources.iter().filter(|file| file.has_tests()) {
+        let is_in = |folder: &str| Path::new(&file.path).starts_with(folder);
+        let tests_it = |script: &TextFile| {
+            script.text.contains("cargo test")
+                && script.path.rsplit_once('/').is_some_and(|it| is_in(it.0))
+        };
+        let is_conditional =
+            |line: &str| line.trim_start().starts_with("#[cfg_attr") && line.contains(" ignore");
+        let fix = if !is_declared(&file.path, sources) {
+            "add its `mod` line".to_owned()
+        } else if file.text.lines().any(is_conditional) {
+            format!("replace cfg_attr by #[ignore = \"{MARK}SUITE\"]")
+        } else if !table.crates.iter().any(|it| is_in(&it.folder)) && !scripts.iter().any(tests_it)
+        {
+            "its crate is outside the workspace; run `cargo test` in a script above it".to_owned()
+        } else {
+            continue;
+        };
+        found.push(Violation::new(&file.path, "no suite runs these tests", fix));
+    }
+    found
+}
+
+/// Whether a Rust file is the root of a target, is a template of one, or its parent module names it.
+fn is_declared(path: &str, sources: &[TextFile]) -> bool {
+    let module = path.trim_end_matches(".rs").trim_end_matches("/mod");
+    let (parent, name) = module.rsplit_once('/').unwrap_or_default();
+    let parents = [".rs", "/mod.rs", "/lib.rs", "/main.rs"].map(|end| format!("{parent}{end}"));
+    let declares = |file: &TextFile| {
+        let end = format!("mod {name};");
+        parents.contains(&file.path)
+            && file.text.lines().any(|it| it.ends_with(&end) && !it.contains("//"))
+    };
+    matches!(name, "lib" | "main") || parent.ends_with("/templates") || sources.iter().any(declares)
+}
+
+/// Whether a file has tests in Python, JavaScript or C, or is a script that runs tests.
 fn is_test_script(root: &Path, path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
+    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
     let is_executable =
         root.join(path).metadata().is_ok_and(|file| file.permissions().mode() & 0o100 != 0);
+    let has_test_name =
+        stem.starts_with("test_") || stem.ends_with("_test") || stem.ends_with(".test");
     (is_executable && (path.contains("/tests/") || name.starts_with("test")))
-        || (name.starts_with("test_") && name.ends_with(".py"))
-        || name.ends_with(".test.mjs")
+        || (extension == "sh" && path.ends_with(&format!("/tests/{name}")))
+        || (has_test_name && matches!(extension, "py" | "js" | "mjs" | "ts" | "mts" | "c"))
 }
 
 /// Whether `script` starts `file`: it has the file's path, or it is in the same folder and has the file's name.
@@ -100,7 +143,8 @@ fn starts(script: &TextFile, file: &str) -> bool {
     let (folder, name) = file.rsplit_once('/').unwrap_or_default();
     let is_beside = Path::new(&script.path).parent() == Some(Path::new(folder));
     let stem = name.split('.').next().unwrap_or(name);
-    let is_discovered = name.ends_with(".py") && script.text.contains("discover");
+    let is_discovered =
+        name.starts_with("test") && name.ends_with(".py") && script.text.contains("discover");
     script.text.contains(file) || (is_beside && (is_discovered || script.text.contains(stem)))
 }
 
@@ -152,6 +196,26 @@ mod tests {
             ],
         };
         assert_eq!(places(rust_tests(&table)), ["s3", "a.rs: boto", "b.rs: slow", "c.rs: psql"]);
+    }
+
+    #[test]
+    fn rust_tests_that_cargo_never_sees_are_found() {
+        let table = Table { crates: vec![krate("kv", "kv", true)], ..Table::default() };
+        let file = |(path, text): (&str, &str)| TextFile { path: path.into(), text: text.into() };
+        let sources = [
+            ("kv/tests/it/main.rs", "mod keys;\nmod slow;\n// mod orphan;"),
+            ("kv/tests/it/keys.rs", "#[test]"),
+            ("kv/tests/it/orphan.rs", "#[test]"),
+            ("kv/tests/it/slow.rs", "#[test]\n#[cfg_attr(unix, ignore)]"),
+            ("guests/counter/src/lib.rs", "#[test]"),
+            ("plugins/echo/src/lib.rs", "#[test]"),
+        ];
+        let found =
+            hidden_tests(&table, &sources.map(file), &[file(("plugins/test", "cargo test"))]);
+        assert_eq!(
+            places(found),
+            ["kv/tests/it/orphan.rs", "kv/tests/it/slow.rs", "guests/counter/src/lib.rs"]
+        );
     }
 
     #[test]

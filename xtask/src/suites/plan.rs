@@ -1,44 +1,95 @@
 //! Chooses suites for changes, and decides which of them fit into a time limit. Nothing here reads a clock.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use super::{Suite, Table, When};
 
-/// The required suites, and then those that cover the changes. `changes` has the paths of each commit,
-/// the newest first, and the suites keep that order. Among the suites of one commit, the quickest comes first.
+/// A change of these files can break any crate.
+const WORKSPACE_FILES: [&str; 2] = ["Cargo.toml", "Cargo.lock"];
+
+/// Why a change calls for a suite, the strongest reason first. Without this order, the suites for all systems
+/// would use up the time of the one system that has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    /// The suite runs the file or the tests of its crate, or no other suite has a closer folder.
+    Close,
+    /// The suite runs the tests of a crate that uses the changed one.
+    Dependent,
+    /// Another suite has a closer folder.
+    Broad,
+}
+
+/// The suites for `changes`, which has the paths of each commit, the newest first. They are ordered by their
+/// [`Reason`], then by the commits, then by their time.
 ///
-/// A suite waits until the end if another suite is closer to each of its changes. Otherwise the suites for all
-/// systems would use up the time of the one system that has changed.
+/// The gate begins with the required suites. A developer gets the close suites first, to see a failure early.
 pub(super) fn for_changes<'t>(
     table: &'t Table,
     changes: &[Vec<String>],
     is_gate: bool,
 ) -> Vec<&'t Suite> {
-    let optional = || table.suites.iter().filter(|suite| suite.when == When::Changed);
     let mut ranked = Vec::new();
     for (age, paths) in changes.iter().enumerate() {
-        for path in paths {
-            let matches: Vec<_> =
-                optional().filter_map(|it| Some((table.closeness(it, path)?, it))).collect();
-            let closest = matches.iter().map(|(closeness, _)| *closeness).max();
-            for (closeness, suite) in matches {
-                let is_broad = Some(closeness) != closest;
-                ranked.push(((is_broad, age, suite.minutes), suite));
-            }
+        for (reason, suite) in paths.iter().flat_map(|path| reasons(table, path)) {
+            ranked.push(((reason, age, suite.minutes), suite));
         }
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let has_changed =
-        |suite: &Suite| changes.iter().flatten().any(|it| suite.folder_of(it).is_some());
-    let is_due = |suite: &&Suite| is_gate || suite.when == When::Always || has_changed(suite);
-    let mut chosen: Vec<_> =
-        table.suites.iter().filter(|it| it.is_required()).filter(is_due).collect();
-    for (_, suite) in ranked {
-        if chosen.iter().all(|other| other.name != suite.name) {
-            chosen.push(suite);
+    let early = ranked.partition_point(|((reason, ..), _)| !is_gate && *reason == Reason::Close);
+    let mut chosen: Vec<_> = ranked.into_iter().map(|(_, suite)| suite).collect();
+    let is_due = |suite: &&Suite| is_gate || suite.when == When::Always || covers(suite, changes);
+    chosen.splice(early..early, table.suites.iter().filter(|it| it.is_required()).filter(is_due));
+    let mut seen = BTreeSet::new();
+    chosen.retain(|suite| seen.insert(&suite.name));
+    chosen
+}
+
+/// The suites that cover `changes`, but take too long to run unasked.
+pub(super) fn scheduled<'t>(table: &'t Table, changes: &[Vec<String>]) -> Vec<&'t Suite> {
+    table.suites.iter().filter(|it| it.when == When::Scheduled && covers(it, changes)).collect()
+}
+
+fn covers(suite: &Suite, changes: &[Vec<String>]) -> bool {
+    changes.iter().flatten().any(|path| suite.folder_of(path).is_some())
+}
+
+/// The optional suites that a change of `path` calls for.
+fn reasons<'t>(table: &'t Table, path: &str) -> Vec<(Reason, &'t Suite)> {
+    let optional = || table.suites.iter().filter(|suite| suite.when == When::Changed);
+    let closest = optional().filter_map(|suite| suite.folder_of(path)).map(str::len).max();
+    let affected = affected_crates(table, path);
+    let reason = |suite: &Suite| {
+        let folder = suite.folder_of(path).map(str::len);
+        let is_run = table.marked(suite).any(|test| test.file == path)
+            || suite.commands.iter().flat_map(|it| it.split_whitespace()).any(|it| it == path)
+            || table.crates_of(suite).any(|krate| Path::new(path).starts_with(&krate.folder));
+        if is_run || (folder.is_some() && folder == closest) {
+            Some(Reason::Close)
+        } else if table.crates_of(suite).any(|krate| affected.contains(krate.name.as_str())) {
+            Some(Reason::Dependent)
+        } else {
+            folder.map(|_| Reason::Broad)
+        }
+    };
+    optional().filter_map(|suite| Some((reason(suite)?, suite))).collect()
+}
+
+/// The names of the crates that are built from `path`, directly or through other crates.
+fn affected_crates<'t>(table: &'t Table, path: &str) -> BTreeSet<&'t str> {
+    let is_built_from = |folder: &str| {
+        let inside = Path::new(path).strip_prefix(folder);
+        WORKSPACE_FILES.contains(&path) || inside.is_ok_and(|it| !it.starts_with("tests"))
+    };
+    let mut affected = BTreeSet::new();
+    let mut next: Vec<_> = table.crates.iter().filter(|it| is_built_from(&it.folder)).collect();
+    while let Some(krate) = next.pop() {
+        if affected.insert(krate.name.as_str()) {
+            next.extend(table.crates.iter().filter(|it| it.dependencies.contains(&krate.name)));
         }
     }
-    chosen
+    affected
 }
 
 /// The suites that are not `chosen`, beginning with another one for each `turn`.
@@ -99,7 +150,8 @@ pub(super) fn minutes(count: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::suite;
+    use super::super::Crate;
+    use super::super::tests::{ignored, krate, suite};
     use super::*;
 
     fn table() -> Table {
@@ -133,6 +185,29 @@ mod tests {
         let chosen = |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], false));
         assert_eq!(chosen("sql/src/main.rs"), ["sql"]);
         assert_eq!(chosen("crates/kv/src/lib.rs"), ["core"]);
+    }
+
+    #[test]
+    fn the_tests_of_a_changed_crate_come_first_and_those_of_its_users_next() {
+        let table = Table {
+            suites: vec![
+                suite("drills", "net", "node/tests/faketime"),
+                suite("systems", "aspen", "cargo test $CRATES"),
+                Suite { minutes: 4, ..suite("mesh", "net", "cargo test $CRATES") },
+                suite("disks", "net/storage", "cargo test $MARKED"),
+            ],
+            crates: vec![
+                krate("blobs", "net/storage/blobs", false),
+                Crate { dependencies: vec!["blobs".into()], ..krate("s3", "aspen/s3", false) },
+            ],
+            ignored: vec![ignored("node/tests/full.rs", "fills", "cargo xtask test disks")],
+        };
+        let chosen = |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], true));
+        assert_eq!(chosen("net/storage/blobs/src/lib.rs"), ["disks", "mesh", "systems", "drills"]);
+        assert_eq!(chosen("net/storage/blobs/tests/it.rs"), ["disks", "mesh", "drills"]);
+        assert_eq!(chosen("Cargo.lock"), ["systems", "mesh"]);
+        assert_eq!(chosen("node/tests/faketime"), ["drills"]);
+        assert_eq!(chosen("node/tests/full.rs"), ["disks"]);
     }
 
     #[test]

@@ -1,87 +1,22 @@
 //! `cargo xtask test`: runs suites one after the other, also after a failure, and prints the time of each.
 
-use std::path::Path;
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::options::{Options, USAGE, parse};
+use super::output::{Tests, watch};
 use super::plan::{self, Budget, minutes};
-use super::{Suite, Table, changes};
+use super::{MARKED, Suite, Table, changes};
 use crate::commands::command;
 use crate::repo::Repo;
 
-const USAGE: &str = "\
-usage: cargo xtask test              the suites that cover your uncommitted and unpushed changes
-       cargo xtask test SUITE ..     these suites, such as: sql fuse
-       cargo xtask test --all        every suite; takes hours
-       cargo xtask test --list       the names of all suites, and what they install
-       cargo xtask test --gate       the suites of the newest commits, and one more in rotation
-
-options:
-  --since COMMIT    take the commits after this one as the changes
-  --minutes N       start no suite that would end later than this; 55 with --gate
-  --shard K/N       with --all: divide the suites between N machines, and run part K
-  --dry-run         print the chosen suites, and run none
-
-Suites install outside programs with apt, pip, npm, cargo and micromamba. Many need root.";
-
-const GATE_MINUTES: u32 = 55;
+const GATE_MINUTES: u32 = 60;
 /// How long a suite may run past the time limit, if it takes longer than its estimate.
-const OVERTIME_MINUTES: u32 = 25;
+const OVERTIME_MINUTES: u32 = 20;
 /// The exit code of `timeout` when the time is over.
 const TIMED_OUT: i32 = 124;
-
-#[derive(Debug, Default, PartialEq)]
-struct Options<'a> {
-    names: Vec<&'a str>,
-    is_all: bool,
-    is_gate: bool,
-    is_dry_run: bool,
-    since: Option<&'a str>,
-    minutes: Option<u32>,
-    /// The number of a part, from 1, and the count of parts.
-    shard: Option<(usize, usize)>,
-}
-
-fn parse<'a>(words: &[&'a str]) -> Result<Options<'a>, String> {
-    let mut options = Options::default();
-    let mut words = words.iter().copied();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
-        match word {
-            "--all" => options.is_all = true,
-            "--gate" => options.is_gate = true,
-            "--dry-run" => options.is_dry_run = true,
-            "--since" => options.since = Some(value()?),
-            "--minutes" => {
-                let count = value()?.parse().map_err(|_| "--minutes needs a whole number")?;
-                options.minutes = Some(count);
-            }
-            "--shard" => {
-                options.shard =
-                    Some(parse_shard(value()?).ok_or("--shard needs K/N, such as 1/4")?);
-            }
-            option if option.starts_with('-') => {
-                return Err(format!("unknown option {option}\n\n{USAGE}"));
-            }
-            name => options.names.push(name),
-        }
-    }
-    let follows_changes = options.is_gate || options.since.is_some();
-    let ways = [!options.names.is_empty(), options.is_all, follows_changes];
-    if ways.iter().filter(|is_used| **is_used).count() > 1 {
-        return Err("choose suites in one way: by name, with --all, or by changes".to_owned());
-    }
-    if options.shard.is_some() && !options.is_all {
-        return Err("--shard needs --all".to_owned());
-    }
-    Ok(options)
-}
-
-fn parse_shard(text: &str) -> Option<(usize, usize)> {
-    let (part, count) = text.split_once('/')?;
-    let part = part.parse().ok()?;
-    let count = count.parse::<u8>().ok()?.into();
-    (1..=count).contains(&part).then_some((part, count))
-}
 
 /// Runs the command with the words after `cargo xtask test`.
 pub(crate) fn main(root: &Path, words: &[&str]) -> Result<(), String> {
@@ -91,7 +26,7 @@ pub(crate) fn main(root: &Path, words: &[&str]) -> Result<(), String> {
     }
     let table = Table::load(&Repo::load(root)?)?;
     if words == ["--list"] {
-        print_suites(&table.suites.iter().collect::<Vec<_>>());
+        table.suites.iter().for_each(print_suite);
         return Ok(());
     }
     let options = parse(words)?;
@@ -100,22 +35,16 @@ pub(crate) fn main(root: &Path, words: &[&str]) -> Result<(), String> {
         println!("You have no changes. Name suites, or pass --since COMMIT or --all.");
         return Ok(());
     }
-    let limit = options.minutes.or(options.is_gate.then_some(GATE_MINUTES));
-    let mut run = Run {
-        root,
-        table: &table,
-        is_dry_run: options.is_dry_run,
-        budget: Budget::new(minutes(limit.unwrap_or(u32::MAX))),
-        results: Vec::new(),
-    };
     let names: Vec<_> = chosen.iter().map(|suite| suite.name.as_str()).collect();
-    println!("suites: {}", names.join(" "));
+    let total: u32 = chosen.iter().map(|suite| suite.minutes).sum();
+    println!("suites: {} (about {total} min with their builds)", names.join(" "));
+    let mut run = Run::new(root, &table, &options);
     for suite in &chosen {
         run.suite(suite)?;
     }
     if options.is_gate {
         let others = plan::rotation(&table, &chosen, changes::commit_count(root)?);
-        if let Some(suite) = others.iter().find(|suite| run.budget.fits(suite)) {
+        if let Some(suite) = others.iter().find(|suite| run.obstacle(suite).is_none()) {
             run.suite(suite)?;
         }
     }
@@ -133,58 +62,88 @@ fn choose<'t>(root: &Path, table: &'t Table, options: &Options) -> Result<Vec<&'
         let find = |name| table.find(name).ok_or_else(|| unknown(name));
         return options.names.iter().copied().map(find).collect();
     }
-    let commits = match options.since {
-        Some(commit) => format!("{commit}..HEAD"),
-        None if options.is_gate => changes::recent(root)?,
-        None => changes::unpushed(root)?,
-    };
+    let commits = changes::new_commits(root, options.since, options.is_gate)?;
+    println!("changes: the working tree, and {}", commits.about);
     let changes = changes::changes(root, &commits)?;
     if !options.is_gate && changes.iter().all(Vec::is_empty) {
         return Ok(Vec::new());
     }
+    for suite in plan::scheduled(table, &changes) {
+        println!("also changed, but runs only by its name or with --all: {}", suite.name);
+    }
     Ok(plan::for_changes(table, &changes, options.is_gate))
 }
 
-fn print_suites(suites: &[&Suite]) {
-    for suite in suites {
-        println!("{:<16} {:>3} min  {}", suite.name, suite.minutes, suite.about);
-        if !suite.installs.is_empty() {
-            println!("{:26}installs {}", "", suite.installs);
-        }
+fn print_suite(suite: &Suite) {
+    let root = if suite.needs_root { "; needs root" } else { "" };
+    println!("{:<16} {:>3} min  {}{root}", suite.name, suite.minutes, suite.about);
+    if !suite.installs.is_empty() {
+        println!("{:26}installs {}", "", suite.installs);
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 enum Outcome {
     Passed,
-    /// With the commands that failed.
+    /// With lines that say what failed.
     Failed(Vec<String>),
-    /// It did not start, or the time limit stopped it.
-    LeftOut,
+    /// It did not start, or the time limit stopped it. With the reason.
+    LeftOut(&'static str),
 }
+
+const NO_TIME: &str = "for lack of time";
+const NO_ROOT: &str = "for lack of root";
 
 struct Run<'a> {
     root: &'a Path,
     table: &'a Table,
-    is_dry_run: bool,
+    options: &'a Options<'a>,
+    is_root: bool,
+    /// The folder with the last output of each suite.
+    logs: PathBuf,
     budget: Budget,
     results: Vec<(&'a Suite, Outcome, Duration)>,
 }
 
 impl<'a> Run<'a> {
+    fn new(root: &'a Path, table: &'a Table, options: &'a Options) -> Self {
+        let limit = options.minutes.or(options.is_gate.then_some(GATE_MINUTES));
+        let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+        Self {
+            root,
+            table,
+            options,
+            is_root: fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0),
+            logs: root.join(target).join("suites"),
+            budget: Budget::new(minutes(limit.unwrap_or(u32::MAX))),
+            results: Vec::new(),
+        }
+    }
+
+    /// Why a suite cannot start.
+    fn obstacle(&self, suite: &Suite) -> Option<&'static str> {
+        if suite.needs_root && !self.is_root {
+            return Some(NO_ROOT);
+        }
+        (!suite.is_required() && !self.budget.fits(suite)).then_some(NO_TIME)
+    }
+
     fn suite(&mut self, suite: &'a Suite) -> Result<(), String> {
-        if !suite.is_required() && !self.budget.fits(suite) {
-            self.results.push((suite, Outcome::LeftOut, Duration::ZERO));
+        if let Some(reason) = self.obstacle(suite) {
+            self.results.push((suite, Outcome::LeftOut(reason), Duration::ZERO));
             return Ok(());
         }
-        if self.is_dry_run {
-            print_suites(&[suite]);
+        let lines = self.table.commands(suite, self.options.test)?;
+        if self.options.is_dry_run {
+            print_suite(suite);
             self.budget.spend(suite, minutes(suite.minutes));
             return Ok(());
         }
         println!("\n== {}: {} (about {} min)", suite.name, suite.about, suite.minutes);
         let started = Instant::now();
-        let outcome = self.commands(suite)?;
+        let outcome = self.commands(suite, &lines);
+        let outcome =
+            outcome.map_err(|error| format!("cannot run the suite {}: {error}", suite.name))?;
         let time = started.elapsed();
         self.budget.spend(suite, time);
         println!("== {}", summary(suite, &outcome, time));
@@ -192,77 +151,108 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn commands(&self, suite: &Suite) -> Result<Outcome, String> {
+    fn commands(&self, suite: &Suite, lines: &[&str]) -> std::io::Result<Outcome> {
         // A suite that takes this long hangs, also on a slow machine.
         let hang = minutes(suite.minutes * 5 + 10);
         let deadline = hang.min(self.budget.left() + minutes(OVERTIME_MINUTES));
         let started = Instant::now();
-        let mut failed = Vec::new();
-        for line in &suite.commands {
+        let path = self.logs.join(format!("{}.log", suite.name));
+        fs::create_dir_all(&self.logs)?;
+        let mut log = File::create(&path)?;
+        let mut tests = Tests::default();
+        let mut faults = Vec::new();
+        for line in lines {
             println!("-- {line}");
             let seconds = deadline.saturating_sub(started.elapsed()).as_secs().max(1);
             let mut step = command(self.root.join(".ci/step"));
             step.arg(seconds.to_string()).arg(line);
-            step.env("CRATES", self.table.crates_arguments(suite));
-            step.env("MARKED", self.table.marked_arguments(suite));
-            let status = step.status().map_err(|error| format!("cannot run .ci/step: {error}"))?;
-            if status.code() == Some(TIMED_OUT)
-                && started.elapsed().as_secs() + 1 >= deadline.as_secs()
-            {
-                if deadline < hang && failed.is_empty() && !suite.is_required() {
-                    return Ok(Outcome::LeftOut);
+            step.envs(self.table.variables(suite, self.options.test));
+            let status = watch(step, &mut log, &mut tests)?;
+            let is_late = started.elapsed().as_secs() + 1 >= deadline.as_secs();
+            if status.code() == Some(TIMED_OUT) && is_late {
+                let has_failed = !faults.is_empty() || !tests.failed.is_empty();
+                if deadline < hang && !has_failed && !suite.is_required() {
+                    return Ok(Outcome::LeftOut(NO_TIME));
                 }
-                failed.push(format!("{line} (timed out)"));
+                faults.push(format!("timed out: {line}"));
                 break;
             } else if !status.success() {
-                failed.push(line.clone());
+                faults.push(format!("command: {line}"));
             }
         }
-        Ok(if failed.is_empty() { Outcome::Passed } else { Outcome::Failed(failed) })
+        if faults.is_empty() {
+            faults = self.missed_tests(suite, &tests);
+        }
+        if faults.is_empty() {
+            return Ok(Outcome::Passed);
+        }
+        faults.extend(tests.failed.iter().map(|name| format!("test: {name}")));
+        if let Some(name) = tests.failed.first().filter(|name| !name.contains(' '))
+            && self.table.commands(suite, Some(name)).is_ok()
+        {
+            faults.push(format!("again: cargo xtask test {} -- {name}", suite.name));
+        }
+        faults.push(format!("output: {}", path.display()));
+        Ok(Outcome::Failed(faults))
+    }
+
+    /// Cargo takes a name that no test has for a success.
+    fn missed_tests(&self, suite: &Suite, tests: &Tests) -> Vec<String> {
+        if let Some(name) = self.options.test {
+            let is_missed = tests.has_rust_result && tests.run.is_empty();
+            return Vec::from_iter(is_missed.then(|| format!("no test has the name {name}")));
+        }
+        let marked = self.table.marked(suite).filter(|_| suite.uses(MARKED));
+        let missed = marked.filter(|test| !tests.run.iter().any(|it| it.ends_with(&test.function)));
+        missed.map(|test| format!("did not run: {} in {}", test.function, test.file)).collect()
+    }
+
+    fn names(&self, is_wanted: impl Fn(&Outcome) -> bool) -> Vec<&str> {
+        let wanted = self.results.iter().filter(|(_, outcome, _)| is_wanted(outcome));
+        wanted.map(|(suite, ..)| suite.name.as_str()).collect()
     }
 
     fn report(&self) -> Result<(), String> {
-        let mut failed = Vec::new();
-        let mut left_out = Vec::new();
         println!();
-        for (suite, outcome, time) in &self.results {
-            match outcome {
-                Outcome::Passed => {}
-                Outcome::Failed(_) => failed.push(suite.name.as_str()),
-                Outcome::LeftOut => left_out.push(suite.name.as_str()),
+        for (suite, outcome, time) in self.results.iter().filter(|(.., time)| !time.is_zero()) {
+            println!("{}", summary(suite, outcome, *time));
+        }
+        for reason in [NO_TIME, NO_ROOT] {
+            let names = self.names(|outcome| *outcome == Outcome::LeftOut(reason));
+            if !names.is_empty() {
+                println!("left out {reason}: {}", names.join(" "));
             }
-            if !time.is_zero() {
-                println!("{}", summary(suite, outcome, *time));
-            }
         }
-        if !left_out.is_empty() {
-            println!("left out for lack of time: {}", left_out.join(" "));
-        }
-        if !self.is_dry_run {
-            let time = self.results.iter().map(|(.., time)| *time).sum();
-            let passed = self.results.len() - failed.len() - left_out.len();
-            println!("{} in all", minutes_and_seconds(time).trim());
-            println!(
-                "suites: {passed} passed, {} failed, {} skipped",
-                failed.len(),
-                left_out.len()
-            );
-        }
-        if failed.is_empty() {
+        if self.options.is_dry_run {
             return Ok(());
         }
-        Err(format!("to run the failed suites again: cargo xtask test {}", failed.join(" ")))
+        let failed = self.names(|outcome| matches!(outcome, Outcome::Failed(_)));
+        let left_out = self.names(|outcome| matches!(outcome, Outcome::LeftOut(_))).len();
+        let passed = self.results.len() - failed.len() - left_out;
+        let time = self.results.iter().map(|(.., time)| *time).sum();
+        println!("{} in all", minutes_and_seconds(time).trim());
+        println!("suites: {passed} passed, {} failed, {left_out} skipped", failed.len());
+        if !failed.is_empty() {
+            return Err(format!(
+                "to run the failed suites again: cargo xtask test {}",
+                failed.join(" ")
+            ));
+        }
+        if left_out > 0 && (self.options.is_all || !self.options.names.is_empty()) {
+            return Err("not all suites that you asked for have run".to_owned());
+        }
+        Ok(())
     }
 }
 
 fn summary(suite: &Suite, outcome: &Outcome, time: Duration) -> String {
-    let (word, commands) = match outcome {
+    let (word, faults) = match outcome {
         Outcome::Passed => ("ok", &[][..]),
-        Outcome::Failed(commands) => ("FAILED", &commands[..]),
-        Outcome::LeftOut => ("stopped", &[][..]),
+        Outcome::Failed(faults) => ("FAILED", &faults[..]),
+        Outcome::LeftOut(_) => ("stopped", &[][..]),
     };
-    let commands: String = commands.iter().map(|line| format!("\n          {line}")).collect();
-    format!("{word:<7} {:<16} {}{commands}", suite.name, minutes_and_seconds(time))
+    let faults: String = faults.iter().map(|line| format!("\n          {line}")).collect();
+    format!("{word:<7} {:<16} {}{faults}", suite.name, minutes_and_seconds(time))
 }
 
 fn minutes_and_seconds(time: Duration) -> String {
@@ -271,39 +261,49 @@ fn minutes_and_seconds(time: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::suite;
+    use super::super::tests::{ignored, suite};
     use super::*;
 
-    #[test]
-    fn options_that_contradict_each_other_are_rejected() {
-        assert_eq!(parse(&["sql", "--minutes", "9"]).map(|it| it.minutes), Ok(Some(9)));
-        for words in [
-            &["sql", "--all"][..],
-            &["--all", "--gate"],
-            &["--minutes"],
-            &["--all", "--shard", "3/2"],
-        ] {
-            assert!(parse(words).is_err(), "{words:?}");
-        }
+    /// The outcome of each suite, for a user without root who has ten minutes.
+    fn outcomes(table: &Table) -> Vec<Outcome> {
+        let logs = tempfile::tempdir().unwrap();
+        let root = crate::repo::root();
+        let options = Options { minutes: Some(10), ..Options::default() };
+        let mut run =
+            Run { is_root: false, logs: logs.path().into(), ..Run::new(&root, table, &options) };
+        table.suites.iter().for_each(|suite| run.suite(suite).unwrap());
+        assert!(run.report().unwrap_err().ends_with("cargo xtask test broken"));
+        run.results.into_iter().map(|(_, outcome, _)| outcome).collect()
     }
 
     #[test]
     fn a_failure_stops_nothing_and_a_long_suite_is_left_out() {
-        let folder = tempfile::tempdir().unwrap();
-        let touch = |name| format!("touch {}/{name}", folder.path().display());
-        let commands = vec!["false; true".to_owned(), touch("after")];
+        let commands = ["false; true $TEST", "echo test kv::get ... FAILED"].map(str::to_owned);
         let suites = vec![
-            Suite { commands, ..suite("broken", "", "") },
-            Suite { minutes: 11, ..suite("long", "", &touch("long")) },
-            suite("next", "", &touch("next")),
+            Suite { commands: commands.into(), ..suite("broken", "", "") },
+            Suite { minutes: 11, ..suite("long", "", "true") },
+            Suite { needs_root: true, ..suite("mounts", "", "true") },
+            suite("next", "", "true"),
         ];
-        let table = Table { suites, ..Table::default() };
-        let root = &crate::repo::root();
-        let budget = Budget::new(minutes(10));
-        let mut run = Run { root, table: &table, is_dry_run: false, budget, results: Vec::new() };
-        table.suites.iter().for_each(|suite| run.suite(suite).unwrap());
-        assert!(run.report().unwrap_err().ends_with("cargo xtask test broken"));
-        let has_run = ["after", "long", "next"].map(|name| folder.path().join(name).exists());
-        assert_eq!(has_run, [true, false, true]);
+        let outcomes = outcomes(&Table { suites, ..Table::default() });
+        let Outcome::Failed(faults) = &outcomes[0] else { panic!("{outcomes:?}") };
+        assert_eq!(faults[1..3], ["test: kv::get", "again: cargo xtask test broken -- kv::get"]);
+        assert_eq!(
+            outcomes[1..],
+            [Outcome::LeftOut(NO_TIME), Outcome::LeftOut(NO_ROOT), Outcome::Passed]
+        );
+    }
+
+    #[test]
+    fn a_marked_test_that_does_not_run_fails_its_suite() {
+        let table = Table {
+            suites: vec![suite("broken", "", "true $MARKED; echo test a::first ... ok")],
+            ignored: ["first", "second"]
+                .map(|it| ignored("a.rs", it, "cargo xtask test broken"))
+                .into(),
+            ..Table::default()
+        };
+        let Outcome::Failed(faults) = &outcomes(&table)[0] else { panic!("it has passed") };
+        assert_eq!(faults[0], "did not run: second in a.rs");
     }
 }

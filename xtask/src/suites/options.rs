@@ -10,7 +10,7 @@ usage: cargo xtask test                 the suites that cover your changes: all 
 
 options:
   --since COMMIT    take the commits after this one as the changes
-  --minutes N       start no suite that would end later than this; 60 with --gate
+  --minutes N       start no suite that would end later than this; 65 with --gate
   --shard K/N       with --all: divide the suites between N machines, and run part K
   --dry-run         print the chosen suites, and run none
 

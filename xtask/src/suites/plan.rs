@@ -21,6 +21,20 @@ enum Reason {
     Broad,
 }
 
+/// Chosen suites, in the order in which they run.
+#[derive(Default)]
+pub(super) struct Plan<'t> {
+    pub(super) suites: Vec<&'t Suite>,
+    /// How many suites at the end have only [`Reason::Broad`].
+    pub(super) broad: usize,
+}
+
+impl<'t> From<Vec<&'t Suite>> for Plan<'t> {
+    fn from(suites: Vec<&'t Suite>) -> Self {
+        Self { suites, broad: 0 }
+    }
+}
+
 /// The suites for `changes`, which has the paths of each commit, the newest first. They are ordered by their
 /// [`Reason`], then by the commits, then by their time.
 ///
@@ -29,7 +43,7 @@ pub(super) fn for_changes<'t>(
     table: &'t Table,
     changes: &[Vec<String>],
     is_gate: bool,
-) -> Vec<&'t Suite> {
+) -> Plan<'t> {
     let mut ranked = Vec::new();
     for (age, paths) in changes.iter().enumerate() {
         for (reason, suite) in paths.iter().flat_map(|path| reasons(table, path)) {
@@ -37,13 +51,14 @@ pub(super) fn for_changes<'t>(
         }
     }
     ranked.sort_by_key(|(rank, _)| *rank);
+    let mut seen = BTreeSet::new();
+    ranked.retain(|(_, suite)| seen.insert(&suite.name));
+    let broad = ranked.iter().filter(|((reason, ..), _)| *reason == Reason::Broad).count();
     let early = ranked.partition_point(|((reason, ..), _)| !is_gate && *reason == Reason::Close);
     let mut chosen: Vec<_> = ranked.into_iter().map(|(_, suite)| suite).collect();
     let is_due = |suite: &&Suite| is_gate || suite.when == When::Always || covers(suite, changes);
     chosen.splice(early..early, table.suites.iter().filter(|it| it.is_required()).filter(is_due));
-    let mut seen = BTreeSet::new();
-    chosen.retain(|suite| seen.insert(&suite.name));
-    chosen
+    Plan { suites: chosen, broad }
 }
 
 /// The suites that cover `changes`, but take too long to run unasked.
@@ -131,6 +146,11 @@ impl Budget {
         self.expected += minutes(suite.minutes);
     }
 
+    /// The time that suites have taken.
+    pub(super) fn spent(&self) -> Duration {
+        self.spent
+    }
+
     /// The time until the limit.
     pub(super) fn left(&self) -> Duration {
         self.limit.saturating_sub(self.spent)
@@ -175,14 +195,16 @@ mod tests {
         let table = table();
         let changes = ["sdk/python/a.py", "nixos/b", "sql/src/c.rs", "sdk/python/d.py"];
         let chosen = for_changes(&table, &changes.map(|path| vec![path.to_owned()]), true);
-        assert_eq!(names(&chosen), ["core", "python", "sql", "chat"]);
-        assert_eq!(names(&rotation(&table, &chosen, 0)), ["nix"]);
+        assert_eq!(names(&chosen.suites), ["core", "python", "sql", "chat"]);
+        assert_eq!(chosen.broad, 1);
+        assert_eq!(names(&rotation(&table, &chosen.suites, 0)), ["nix"]);
     }
 
     #[test]
     fn a_developer_gets_only_the_suites_of_the_changes() {
         let table = table();
-        let chosen = |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], false));
+        let chosen =
+            |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], false).suites);
         assert_eq!(chosen("sql/src/main.rs"), ["sql"]);
         assert_eq!(chosen("crates/kv/src/lib.rs"), ["core"]);
     }
@@ -202,7 +224,8 @@ mod tests {
             ],
             ignored: vec![ignored("node/tests/full.rs", "fills", "cargo xtask test disks")],
         };
-        let chosen = |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], true));
+        let chosen =
+            |path: &str| names(&for_changes(&table, &[vec![path.to_owned()]], true).suites);
         assert_eq!(chosen("net/storage/blobs/src/lib.rs"), ["disks", "mesh", "systems", "drills"]);
         assert_eq!(chosen("net/storage/blobs/tests/it.rs"), ["disks", "mesh", "drills"]);
         assert_eq!(chosen("Cargo.lock"), ["systems", "mesh"]);

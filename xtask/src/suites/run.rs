@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 
 use super::options::{Options, USAGE, parse};
 use super::output::{Tests, watch};
-use super::plan::{self, Budget, minutes};
+use super::plan::{self, Budget, Plan, minutes};
 use super::{MARKED, Suite, Table, changes};
 use crate::commands::command;
 use crate::repo::Repo;
 
-const GATE_MINUTES: u32 = 60;
+const GATE_MINUTES: u32 = 65;
+/// The gate runs a broad suite only if it ends within this time, so that most changes get an answer soon.
+const BROAD_MINUTES: u32 = 40;
 /// How long a suite may run past the time limit, if it takes longer than its estimate.
-const OVERTIME_MINUTES: u32 = 20;
+const OVERTIME_MINUTES: u32 = 15;
 /// The exit code of `timeout` when the time is over.
 const TIMED_OUT: i32 = 124;
 
@@ -30,7 +32,7 @@ pub(crate) fn main(root: &Path, words: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     let options = parse(words)?;
-    let chosen = choose(root, &table, &options)?;
+    let Plan { suites: chosen, broad } = choose(root, &table, &options)?;
     if chosen.is_empty() {
         println!("You have no changes. Name suites, or pass --since COMMIT or --all.");
         return Ok(());
@@ -39,34 +41,46 @@ pub(crate) fn main(root: &Path, words: &[&str]) -> Result<(), String> {
     let total: u32 = chosen.iter().map(|suite| suite.minutes).sum();
     println!("suites: {} (about {total} min with their builds)", names.join(" "));
     let mut run = Run::new(root, &table, &options);
-    for suite in &chosen {
-        run.suite(suite)?;
+    for (index, suite) in chosen.iter().enumerate() {
+        let is_late = run.budget.spent() + minutes(suite.minutes) > minutes(BROAD_MINUTES);
+        if options.is_gate && index >= chosen.len() - broad && is_late {
+            run.results.push((suite, Outcome::LeftOut(NO_TIME), Duration::ZERO));
+        } else {
+            run.suite(suite)?;
+        }
     }
     if options.is_gate {
-        let others = plan::rotation(&table, &chosen, changes::commit_count(root)?);
+        let others = plan::rotation(&table, &run.started(), changes::commit_count(root)?);
         if let Some(suite) = others.iter().find(|suite| run.obstacle(suite).is_none()) {
+            run.results.retain(|(other, ..)| other.name != suite.name);
             run.suite(suite)?;
         }
     }
     run.report()
 }
 
-fn choose<'t>(root: &Path, table: &'t Table, options: &Options) -> Result<Vec<&'t Suite>, String> {
+fn choose<'t>(root: &Path, table: &'t Table, options: &Options) -> Result<Plan<'t>, String> {
     if options.is_all {
         let (part, count) = options.shard.unwrap_or((1, 1));
-        return Ok(plan::shards(table, count).swap_remove(part - 1));
+        return Ok(plan::shards(table, count).swap_remove(part - 1).into());
     }
     if !options.names.is_empty() {
         let all: Vec<_> = table.suites.iter().map(|suite| suite.name.as_str()).collect();
         let unknown = |name| format!("there is no suite {name}. Choose from: {}", all.join(" "));
         let find = |name| table.find(name).ok_or_else(|| unknown(name));
-        return options.names.iter().copied().map(find).collect();
+        return options
+            .names
+            .iter()
+            .copied()
+            .map(find)
+            .collect::<Result<Vec<_>, _>>()
+            .map(Plan::from);
     }
     let commits = changes::new_commits(root, options.since, options.is_gate)?;
     println!("changes: the working tree, and {}", commits.about);
     let changes = changes::changes(root, &commits)?;
     if !options.is_gate && changes.iter().all(Vec::is_empty) {
-        return Ok(Vec::new());
+        return Ok(Plan::default());
     }
     for suite in plan::scheduled(table, &changes) {
         println!("also changed, but runs only by its name or with --all: {}", suite.name);
@@ -120,6 +134,15 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// The suites that have run, or that a dry run has printed.
+    fn started(&self) -> Vec<&'a Suite> {
+        let started = self
+            .results
+            .iter()
+            .filter(|(_, outcome, time)| *outcome == Outcome::Passed || !time.is_zero());
+        started.map(|(suite, ..)| *suite).collect()
+    }
+
     /// Why a suite cannot start.
     fn obstacle(&self, suite: &Suite) -> Option<&'static str> {
         if suite.needs_root && !self.is_root {
@@ -137,6 +160,7 @@ impl<'a> Run<'a> {
         if self.options.is_dry_run {
             print_suite(suite);
             self.budget.spend(suite, minutes(suite.minutes));
+            self.results.push((suite, Outcome::Passed, Duration::ZERO));
             return Ok(());
         }
         println!("\n== {}: {} (about {} min)", suite.name, suite.about, suite.minutes);

@@ -1,6 +1,7 @@
 """Queries over the logs of a mesh, while replicas die and logs shrink."""
 
 import json
+import time
 from subprocess import PIPE
 
 from harness import HERE, Case, Mesh, eventually
@@ -68,6 +69,14 @@ class Logs(Case):
         self.kill(leader)
         self.assertEqual([int(line.split(",")[0]) for line in query.stdout], list(range(count)))
         self.assertEqual(total.communicate()[0].split()[-1], f"{count + 1},{sum(range(count + 1))}")
+
+    def test_a_reader_that_pauses_gets_all_rows(self):
+        self.it.append("paused", ["x" * 500] * 20_000)
+        query = self.begin("SELECT seq, value FROM log('paused')")
+        query.stdout.readline()
+        # Longer than a silent node counts as alive.
+        time.sleep(20)
+        self.assertEqual((len(query.stdout.readlines()), query.communicate()[1]), (20_000, ""))
 
     def test_a_trim_meanwhile_is_reported(self):
         self.it.append("trimmed", ["x" * 500] * 60_000)

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::input::text_of;
 use crate::print::write_out;
-use crate::{Failure, Mesh, Printer, aborted_by_signal, write_text};
+use crate::{Failure, Mesh, Printer, aborted_by_signal};
 
 /// Rows that are aligned together, each time under their titles.
 const ALIGNED_ROWS: usize = 1_000;
@@ -74,6 +74,17 @@ pub async fn run_with(
     }
 }
 
+/// Writes to stdout, and returns false if its reader has ended. A reader that pauses, such as `less`, must not
+/// block the runtime's only thread: that thread keeps the session with the node alive.
+async fn write(text: String) -> Result<bool, Failure> {
+    let written = net_task::spawn_blocking(move || write_out(text.as_bytes())).await;
+    written.map_err(|error| Failure::other(format!("cannot write the rows: {error}")))?
+}
+
+async fn write_text(text: &str) -> Result<bool, Failure> {
+    write(visible(text).into()).await
+}
+
 fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
@@ -86,17 +97,18 @@ async fn print_table(answer: &mut Answer) -> Result<(), Failure> {
     let titles: Vec<String> = titles.collect();
     let empty = Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>());
     let is_plan = titles == ["plan_type", "plan"];
-    let print = |table: &Table| write_text(&(table.lines(usize::MAX).join("\n") + "\n"));
+    let print =
+        async |table: &Table| write_text(&(table.lines(usize::MAX).join("\n") + "\n")).await;
     let (mut table, mut count) = (empty.clone(), 0);
     while let Some(rows) = answer.next_rows().await? {
         for row in rows {
             if let (true, [_, plan]) = (is_plan, &row[..]) {
-                write_text(&format!("{}\n", text(plan).trim_end()))?;
+                write_text(&format!("{}\n", text(plan).trim_end())).await?;
                 continue;
             }
             if count > 0
                 && count % ALIGNED_ROWS == 0
-                && !print(&std::mem::replace(&mut table, empty.clone()))?
+                && !print(&std::mem::replace(&mut table, empty.clone())).await?
             {
                 return Ok(());
             }
@@ -107,7 +119,7 @@ async fn print_table(answer: &mut Answer) -> Result<(), Failure> {
             count += 1;
         }
     }
-    if is_plan { Ok(()) } else { print(&table).map(drop) }
+    if is_plan { Ok(()) } else { print(&table).await.map(drop) }
 }
 
 /// Null is an empty field, and an empty text has quotes, as in PostgreSQL's `COPY`.
@@ -129,12 +141,11 @@ async fn print_csv(answer: &mut Answer) -> Result<(), Failure> {
     loop {
         let rows = answer.next_rows().await?;
         lines.extend(rows.iter().flatten().map(|row| csv_line(row)));
-        if !write_out(if is_shown { visible(&lines) } else { (&*lines).into() }.as_bytes())?
-            || rows.is_none()
-        {
+        let lines = std::mem::take(&mut lines);
+        let is_read = if is_shown { write_text(&lines).await? } else { write(lines).await? };
+        if !is_read || rows.is_none() {
             return Ok(());
         }
-        lines.clear();
     }
 }
 
@@ -149,7 +160,7 @@ async fn print_json(answer: &mut Answer) -> Result<(), Failure> {
             out += &format!("{}{row}", if count == 0 { "" } else { "," });
             count += 1;
         }
-        if !write_text(&std::mem::take(&mut out))? {
+        if !write_text(&std::mem::take(&mut out)).await? {
             return Ok(());
         }
     }
@@ -157,6 +168,7 @@ async fn print_json(answer: &mut Answer) -> Result<(), Failure> {
     write_text(&format!(
         "{out}],\"count\":{count},\"missing\":{missing},\"warnings\":{warnings}}}\n"
     ))
+    .await
     .map(drop)
 }
 

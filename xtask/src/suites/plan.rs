@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{Suite, Table, When};
+use super::{Crate, Suite, Table, When};
 
 /// A change of these files can break any crate.
 const WORKSPACE_FILES: [&str; 2] = ["Cargo.toml", "Cargo.lock"];
@@ -44,9 +44,11 @@ pub(super) fn for_changes<'t>(
     changes: &[Vec<String>],
     is_gate: bool,
 ) -> Plan<'t> {
+    let optional = table.suites.iter().filter(|suite| suite.when == When::Changed);
+    let optional: Vec<_> = optional.map(|it| (it, table.crates_of(it).collect())).collect();
     let mut ranked = Vec::new();
     for (age, paths) in changes.iter().enumerate() {
-        for (reason, suite) in paths.iter().flat_map(|path| reasons(table, path)) {
+        for (reason, suite) in paths.iter().flat_map(|path| reasons(table, &optional, path)) {
             ranked.push(((reason, age, suite.minutes), suite));
         }
     }
@@ -70,25 +72,28 @@ fn covers(suite: &Suite, changes: &[Vec<String>]) -> bool {
     changes.iter().flatten().any(|path| suite.folder_of(path).is_some())
 }
 
-/// The optional suites that a change of `path` calls for.
-fn reasons<'t>(table: &'t Table, path: &str) -> Vec<(Reason, &'t Suite)> {
-    let optional = || table.suites.iter().filter(|suite| suite.when == When::Changed);
-    let closest = optional().filter_map(|suite| suite.folder_of(path)).map(str::len).max();
+/// Those of `suites` that a change of `path` calls for. Each comes with the crates whose tests it runs.
+fn reasons<'t>(
+    table: &Table,
+    suites: &[(&'t Suite, Vec<&Crate>)],
+    path: &str,
+) -> Vec<(Reason, &'t Suite)> {
+    let closest = suites.iter().filter_map(|(suite, _)| suite.folder_of(path)).map(str::len).max();
     let affected = affected_crates(table, path);
-    let reason = |suite: &Suite| {
+    let reason = |suite: &Suite, crates: &[&Crate]| {
         let folder = suite.folder_of(path).map(str::len);
         let is_run = table.marked(suite).any(|test| test.file == path)
             || suite.commands.iter().flat_map(|it| it.split_whitespace()).any(|it| it == path)
-            || table.crates_of(suite).any(|krate| Path::new(path).starts_with(&krate.folder));
+            || crates.iter().any(|krate| Path::new(path).starts_with(&krate.folder));
         if is_run || (folder.is_some() && folder == closest) {
             Some(Reason::Close)
-        } else if table.crates_of(suite).any(|krate| affected.contains(krate.name.as_str())) {
+        } else if crates.iter().any(|krate| affected.contains(krate.name.as_str())) {
             Some(Reason::Dependent)
         } else {
             folder.map(|_| Reason::Broad)
         }
     };
-    optional().filter_map(|suite| Some((reason(suite)?, suite))).collect()
+    suites.iter().filter_map(|(suite, crates)| Some((reason(suite, crates)?, *suite))).collect()
 }
 
 /// The names of the crates that are built from `path`, directly or through other crates.
@@ -170,7 +175,6 @@ pub(super) fn minutes(count: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Crate;
     use super::super::tests::{ignored, krate, suite};
     use super::*;
 

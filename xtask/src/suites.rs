@@ -173,7 +173,7 @@ impl Table {
         others.filter(|krate| self.suite_of(krate).is_some_and(|it| it.name == suite.name))
     }
 
-    /// The marked tests of a suite; with `only`, those that have this name.
+    /// The ignored tests that name `suite`. `only` keeps the tests whose path contains that text.
     fn selected(&self, suite: &Suite, only: Option<&str>) -> Vec<&IgnoredTest> {
         let matches = |test: &&IgnoredTest| {
             let path = format!("{}::{}", test.file.trim_end_matches(".rs"), test.function);
